@@ -36,7 +36,9 @@ enum Command {
     Keys(control::keys::Arguments),
     /// Show the rules of a typed service on all members, or switch to later ones.
     Rules(control::rules::Arguments),
-    /// Let a typed service pass the event at which it has panicked.
+    /// Show the limits of keys and reports of a typed service, or change one.
+    Limits(control::limits::Arguments),
+    /// Let a typed service pass the event at which it has panicked, or values that it lacks.
     Skip(control::skip::Arguments),
     /// Run a media driver until SIGINT or SIGTERM.
     Driver(run::driver::Arguments),
@@ -132,6 +134,7 @@ fn main() -> ExitCode {
         Command::New(arguments) => develop::new::run(&arguments),
         Command::Keys(arguments) => control::keys::run(&arguments),
         Command::Rules(arguments) => control::rules::run(&arguments),
+        Command::Limits(arguments) => control::limits::run(&arguments),
         Command::Skip(arguments) => control::skip::run(&arguments),
         Command::Activate(arguments) => control::activate::run(&arguments, Request::Activate),
         Command::Confirm(arguments) => control::activate::run(&arguments, Request::Confirm),

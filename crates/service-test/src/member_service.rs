@@ -28,6 +28,7 @@ impl MemberService {
             observation.state = Some(self.instance.state(cluster)?);
             Ok(observation)
         });
+        let observed = observed.and_then(|it| self.check_migration().map(|()| it));
         match observed {
             Ok(observation) => lock(&self.history).on_event(self.member, entry, observation),
             Err(problem) => {
@@ -38,6 +39,13 @@ impl MemberService {
                 self.fail(cluster, problem);
             }
         }
+    }
+
+    /// A cluster goes on after a refused switch, but the test of the upgrade has failed.
+    fn check_migration(&mut self) -> Result<(), Problem> {
+        let state = self.instance.service.as_managed().and_then(|it| it.release_state());
+        let refusal = state.and_then(|it| it.refusal);
+        refusal.map_or(Ok(()), |cause| Err(Problem::failed("its migration", &cause)))
     }
 
     fn call(

@@ -19,8 +19,12 @@ pub trait Service: State {
     type Answer: Data;
 
     /// The version of these rules, from 1. Raise it with each change of types, behaviour or
-    /// options, and name the [previous](Self::previous) version.
+    /// codecs. A release without a pause also names the [previous](Self::previous) version.
     const RULES: u32 = 1;
+
+    /// The stored values that a release with a pause may lose, in the form of
+    /// [`Previous::dropping`].
+    const DROPPED: &'static [&'static str] = &[];
 
     /// Names the build, such as by its commit. Members with the same name count as running the same
     /// program. By default only members with the same executable file do.
@@ -38,7 +42,8 @@ pub trait Service: State {
         None
     }
 
-    /// Changes the default options. They are part of the rules, so they must be constants.
+    /// Changes the default options, to constants. The codecs are part of the rules. A changed limit
+    /// takes effect through the log, when a member with this program leads.
     fn configure(options: &mut Options) {
         let _ = options;
     }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use cluster_service::managed::ReleaseState;
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, Query};
-use wire::cluster::rules::{FORMAT, Signal};
+use wire::cluster::rules::{FORMAT, Limit, Signal};
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
@@ -24,6 +25,7 @@ impl<S: Service> Default for TestService<S> {
         let mut this = Self { cluster: TestCluster::new(Typed::default()), number: 0 };
         this.signal(Signal::Format(FORMAT));
         this.signal(Signal::Begin(S::RULES));
+        this.log_constants();
         this.cluster.open(SESSION);
         this.cluster.message(SESSION, &OpenEpoch { client: 1, current: 0 }.encode());
         this
@@ -101,27 +103,60 @@ impl<S: Service> TestService<S> {
 
     /// Continues from a snapshot, and checks that the state hash stays the same.
     pub fn restart(&mut self) {
-        *self = self.restarted();
+        *self = self.restarted(false);
     }
 
-    /// Restarts with the program of a later version, and switches to its rules.
+    /// Restarts with the program of a later version, and switches to its rules. Panics if the
+    /// switch is refused.
     #[must_use]
     pub fn upgrade<New: Service>(mut self) -> TestService<New> {
-        let mut new = self.restarted();
+        let mut new = self.restarted(false);
         new.signal(Signal::Switch(New::RULES));
+        if let Some(cause) = new.release_state().refusal {
+            panic!("the switch is refused: {cause}");
+        }
+        new.log_constants();
         new
     }
 
-    fn restarted<New: Service>(&mut self) -> TestService<New> {
-        let old = &mut self.cluster;
-        let mut cluster = TestCluster::restore(Typed::default(), &old.snapshot(), old.position());
-        assert_eq!(cluster.failure, None);
-        let hashes = [old.service.state_hash(), cluster.service.state_hash()];
-        assert!(hashes[0] == hashes[1], "a value of the state does not survive its encoding");
+    /// Shuts down, and starts the program of a later or an earlier version. Panics if that program
+    /// refuses the snapshot.
+    #[must_use]
+    pub fn release_with_pause<New: Service>(mut self) -> TestService<New> {
+        let mut new = self.restarted(true);
+        new.log_constants();
+        new
+    }
+
+    fn restarted<New: Service>(&mut self, is_shutdown: bool) -> TestService<New> {
+        let (old, mut service) = (&mut self.cluster, Typed::default());
+        if let (Some(managed), true) = (service.as_managed(), is_shutdown) {
+            managed.on_shutdown_snapshot(old.position().0);
+        }
+        let mut cluster = TestCluster::restore(service, &old.snapshot(), old.position());
+        if let Some(cause) = &cluster.failure {
+            panic!("the program does not start: {cause}");
+        }
+        assert!(
+            old.service.state_hash() == cluster.service.state_hash()
+                || cluster.service.as_managed().is_some_and(|it| it.is_converted()),
+            "a value of the state does not survive its encoding"
+        );
         (cluster.time, cluster.timers) = (old.time, old.timers.clone());
         cluster.events = std::mem::take(&mut old.events);
         cluster.open(SESSION);
         TestService { cluster, number: self.number }
+    }
+
+    fn release_state(&mut self) -> ReleaseState {
+        self.cluster.service.as_managed().and_then(|it| it.release_state()).unwrap_or_default()
+    }
+
+    /// Does what the leader's consensus module does.
+    fn log_constants(&mut self) {
+        for (limit, state) in Limit::ALL.into_iter().zip(self.release_state().limits) {
+            self.signal(Signal::Constant(limit, state.constant));
+        }
     }
 
     fn signal(&mut self, signal: Signal) {

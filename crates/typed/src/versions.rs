@@ -7,77 +7,105 @@ use std::any::Any;
 use std::marker::PhantomData;
 
 use crate::Service;
+use crate::runner::conversion::path_in;
 use crate::runner::rules::Rules;
 
-type Migration = Box<dyn Fn(Box<dyn Any>) -> Box<dyn Rules> + Send>;
+type Function = Box<dyn Fn(Box<dyn Any>) -> Box<dyn Rules> + Send>;
 
 pub(crate) struct Version {
     pub(crate) number: u32,
     pub(crate) new: fn() -> Box<dyn Rules>,
-    /// Takes the state of the version before.
-    pub(crate) migrate: Option<Migration>,
+    /// How the state of the version before becomes that of this one.
+    pub(crate) migration: Migration,
+    /// See [`Service::DROPPED`].
+    pub(crate) dropped_in_pause: &'static [&'static str],
+}
+
+#[derive(Default)]
+pub(crate) struct Migration {
+    /// Without one, fields are carried over by name.
+    pub(crate) function: Option<Function>,
+    pub(crate) dropped: Vec<&'static str>,
 }
 
 /// The versions of `S`, the oldest first.
 pub(crate) fn versions_of<S: Service>() -> Vec<Version> {
     const { assert!(S::RULES >= 1 && S::RULES <= i32::MAX as u32, "RULES counts from 1") };
-    let (versions, migrate) = S::previous().map(|it| (it.versions, it.migrate)).unzip();
-    let mut versions = versions.unwrap_or_default();
-    versions.push(Version { number: S::RULES, new: || Box::new(S::default()), migrate });
+    let previous = S::previous().inspect(Previous::assert_no_field_is_lost);
+    let (mut versions, migration) =
+        previous.map(|it| (it.versions, it.migration)).unwrap_or_default();
+    let new = || Box::new(S::default()) as Box<dyn Rules>;
+    versions.push(Version { number: S::RULES, new, migration, dropped_in_pause: S::DROPPED });
     versions
 }
 
 /// The version before `S`, and how its state becomes that of `S`
-/// (docs/services/service-versions.md).
+/// (docs/services/service-versions.md). A switch is refused if that fails.
 pub struct Previous<S> {
     versions: Vec<Version>,
-    migrate: Migration,
+    migration: Migration,
+    /// The names of the stored fields of that version.
+    fields: Vec<&'static str>,
     service: PhantomData<fn() -> S>,
 }
 
 impl<S: Service> Previous<S> {
     /// Carries the fields of `Old` over by name. New fields have their defaults. A field whose type
-    /// has changed is encoded and decoded, so what its type adds needs `#[serde(default)]`.
-    ///
-    /// # Panics
-    /// `S` lacks a field of `Old`; or as [`Previous::with`]. The program then does not start.
-    #[must_use]
-    pub fn new<Old: Service>() -> Self {
-        let target = |name| {
-            let field = S::FIELDS.iter().find(|it| it.name == name);
-            field.unwrap_or_else(|| panic!("the field {name} would be lost: use Previous::with"))
-        };
-        let pairs: Vec<_> = Old::FIELDS.iter().map(|it| (it, target(it.name))).collect();
-        Self::with(move |mut old: Old| {
-            let mut new = S::default();
-            for (field, target) in &pairs {
-                let (from, to) = ((field.get_mut)(&mut old), (target.get_mut)(&mut new));
-                if to.swap_with(from) {
-                    continue;
-                }
-                for (index, record) in from.records_after(&[]).enumerate() {
-                    let result = to.restore_unchecked(&record, index == 0);
-                    result.unwrap_or_else(|it| panic!("cannot migrate {}: {it}", field.name));
-                }
-            }
-            new
-        })
-    }
-
-    /// Converts the state by a function, at the position of the switch. Fields with `rebuild` are
-    /// rebuilt afterwards.
+    /// has changed is encoded and decoded, so what its type adds needs `#[serde(default)]`. What
+    /// `S` no longer has needs [`Previous::dropping`]: without it, a program that lacks a field of
+    /// `Old` does not start, and a switch that would lose a value is refused.
     ///
     /// # Panics
     /// The `RULES` of `Old` are not one less than those of `S`.
     #[must_use]
-    pub fn with<Old: Service>(migrate: impl Fn(Old) -> S + Send + 'static) -> Self {
+    pub fn new<Old: Service>() -> Self {
         // Without gaps, its newest rules say all about a program that runs.
         assert!(Old::RULES + 1 == S::RULES, "RULES must be {}, after the previous", Old::RULES + 1);
-        let migrate: Migration = Box::new(move |old| {
-            let mut new = migrate(*old.downcast().expect("versions follow each other"));
-            new.rebuild_fields();
-            Box::new(new)
-        });
-        Self { versions: versions_of::<Old>(), migrate, service: PhantomData }
+        Self {
+            versions: versions_of::<Old>(),
+            migration: Migration::default(),
+            fields: Old::FIELDS.iter().map(|it| it.name).collect(),
+            service: PhantomData,
+        }
+    }
+
+    /// Converts a copy of the state by a function, at the position of the switch. Fields with
+    /// `rebuild` are rebuilt afterwards. The function also runs in each rehearsal.
+    ///
+    /// # Panics
+    /// As [`Previous::new`].
+    #[must_use]
+    pub fn with<Old: Service>(migrate: impl Fn(Old) -> S + Send + 'static) -> Self {
+        let mut this = Self::new::<Old>();
+        this.migration.function = Some(Box::new(move |old| {
+            Box::new(migrate(*old.downcast().expect("versions follow each other")))
+        }));
+        this
+    }
+
+    /// Names stored values that the migration may lose or change: `"orders.code"` for a field of
+    /// each row, and `"orders"` for a whole field of the state, or any value in it.
+    #[must_use]
+    pub fn dropping(mut self, paths: impl IntoIterator<Item = &'static str>) -> Self {
+        self.migration.dropped.extend(paths);
+        self
+    }
+
+    fn assert_no_field_is_lost(&self) {
+        let Migration { function, dropped } = &self.migration;
+        for path in dropped {
+            let is_known = self.fields.iter().any(|field| path_in(field, path).is_some());
+            assert!(
+                is_known,
+                "Previous::dropping names {path}: the previous state has no such field"
+            );
+        }
+        for name in self.fields.iter().filter(|_| function.is_none()) {
+            assert!(
+                dropped.contains(name) || S::FIELDS.iter().any(|it| it.name == *name),
+                "the field {name} would be lost: name it in Previous::dropping, or use \
+                 Previous::with"
+            );
+        }
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod activate;
 pub(crate) mod cluster_commands;
 mod ending;
 pub(crate) mod keys;
+pub(crate) mod limits;
 pub(crate) mod remote;
 pub(crate) mod rules;
 pub(crate) mod skip;

@@ -1,11 +1,13 @@
-//! `coracle skip`: lets a typed service pass an event at which it panics (docs/operating/skip.md).
+//! `coracle skip`: lets a typed service pass an event at which it panics (docs/operating/skip.md),
+//! or stored values that its earlier rules lack (docs/services/service-versions.md).
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use coracle::cluster_service::managed::{SKIP_FILE_NAME, read_skips};
+use coracle::cluster_service::managed::{SKIP_FILE_NAME, read_skips, skipped_value};
 use coracle::os::files::OsFiles;
 
 use crate::Failure;
@@ -17,9 +19,12 @@ use crate::terminal::output;
 pub(crate) struct Arguments {
     #[command(flatten)]
     member: MemberSelector,
-    /// The position that the message of the panic names.
+    /// The position that the message of the panic or the refusal names.
     #[arg(value_parser = clap::value_parser!(i64).range(1..))]
     position: i64,
+    /// Give up these values of the snapshot at the position, to go back to rules that lack them.
+    #[arg(long, value_name = "PATHS", value_delimiter = ',')]
+    values: Vec<String>,
     /// Skip it although this member has not panicked there, because the others have skipped it.
     #[arg(long)]
     force: bool,
@@ -28,27 +33,43 @@ pub(crate) struct Arguments {
     undo: bool,
 }
 
-pub(crate) fn run(Arguments { member, position, force, undo }: &Arguments) -> Result<(), Failure> {
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let Arguments { member, position, values, force, undo } = arguments;
     let member = member.find()?;
     let directory = member.cluster_directory.as_ref().ok_or("PLACE must be a node's directory")?;
-    let mut positions = read_skips(&OsFiles, directory)?;
-    if *undo {
-        positions.remove(position);
-    } else if positions.insert(*position) && !force {
-        let errors = describe::errors_since(&member, i64::MIN)?;
-        if !errors.iter().any(|text| text.ends_with(&format!(" {position}`"))) {
-            let rule = "a wrong position would undo what clients have seen";
-            let advice = "`coracle errors` prints the right command";
-            return Err(format!(
-                "this member has not panicked at {position}, and {rule}; {advice}"
-            )
-            .into());
-        }
+    let mut skipped = read_skips(&OsFiles, directory)?;
+    let mut named: BTreeSet<_> = values.iter().map(|it| skipped_value(*position, it)).collect();
+    named.extend(values.is_empty().then_some(*position));
+    if !undo && !force && !named.is_subset(&skipped) {
+        check_printed(&describe::errors_since(&member, i64::MIN)?, *position, values)?;
     }
-    let text: String = positions.iter().map(|it| format!("{it}\n")).collect();
+    skipped = if *undo { &skipped - &named } else { &skipped | &named };
+    let text: String = skipped.iter().map(|it| format!("{it}\n")).collect();
     store(directory, &text).map_err(|error| format!("{}: {error}", directory.display()))?;
-    let verb = if *undo { "executes" } else { "skips" };
-    output::print(format_args!("from its next start, this member {verb} the event at {position}\n"))
+    let action = match (values.join(", "), undo) {
+        (paths, true) if paths.is_empty() => "executes the event".to_string(),
+        (paths, false) if paths.is_empty() => "skips the event".to_string(),
+        (paths, true) => format!("keeps {paths} of the snapshot"),
+        (paths, false) => format!("may give up {paths} of the snapshot"),
+    };
+    output::print(format_args!("from its next start, this member {action} at {position}\n"))
+}
+
+/// Checks that one of the member's errors has asked for this command.
+fn check_printed(errors: &[String], position: i64, values: &[String]) -> Result<(), String> {
+    let advice = "`coracle errors` prints the right command";
+    let (ending, paths) = (format!(" {position}`"), values.join(","));
+    if values.is_empty() && !errors.iter().any(|text| text.ends_with(&ending)) {
+        let rule = "a wrong position would undo what clients have seen";
+        return Err(format!("this member has not panicked at {position}, and {rule}; {advice}"));
+    }
+    let ending = format!(" {position} --values {paths}`");
+    if !values.is_empty() && !errors.iter().any(|text| text.contains(&ending)) {
+        return Err(format!(
+            "this member has not refused to give up {paths} at {position}: start it first; {advice}"
+        ));
+    }
+    Ok(())
 }
 
 fn store(directory: &Path, text: &str) -> io::Result<()> {

@@ -3,6 +3,7 @@
 
 mod compare;
 mod pass;
+mod release;
 mod source;
 
 use std::path::PathBuf;
@@ -34,13 +35,21 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
     /// Compare only what the services send and request, not their states. Use this if the builds
-    /// have different snapshot formats.
+    /// have different snapshot formats. Implies --ignore-fingerprints.
     #[arg(long, requires = "compare")]
     outputs_only: bool,
+    /// Go on although the state is not what the cluster has acknowledged.
+    #[arg(long)]
+    ignore_fingerprints: bool,
+    /// Check that this program of a typed service can be released: replay from the newest snapshot,
+    /// and rehearse the switch. A snapshot with rules that it lacks is converted as after a pause.
+    #[arg(long, conflicts_with_all = ["compare", "events", "state", "ignore_fingerprints"])]
+    switch: bool,
     /// Where to begin: oldest (the start of the log, or its oldest snapshot if the start is
     /// purged), newest (the newest snapshot), or a log position (the last snapshot at or before
     /// it).
     #[arg(long, value_name = "START", default_value = "oldest", value_parser = Origin::parse)]
+    #[arg(default_value_if("switch", "true", "newest"))]
     from: Origin,
     /// Stop at this log position [default: the end of the log].
     #[arg(long, value_name = "POSITION", value_parser = clap::value_parser!(i64).range(0..))]
@@ -62,7 +71,7 @@ pub(crate) struct Arguments {
 }
 
 /// # Errors
-/// [`NegativeResult`] if the service fails, or the two builds differ.
+/// [`NegativeResult`] if the service fails, the two builds differ, or a switch is refused.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let source = Source::open(arguments)?;
     let build = match (&arguments.program, &arguments.service) {
@@ -74,6 +83,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(other) => {
             compare::run(&source, &[build, Build::Program(other.clone())], !arguments.outputs_only)
         }
+        None if arguments.switch => release::run(&source, build),
         None => show(&source, build, arguments),
     }
 }

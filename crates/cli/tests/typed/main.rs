@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout)]
 
 mod members;
+mod releases;
 mod service;
 
 use std::process::ExitCode;
@@ -31,9 +32,15 @@ fn main() -> ExitCode {
     if std::env::args().skip(1).any(|it| !it.starts_with('-') || it == "--list") {
         return ExitCode::SUCCESS;
     }
+    upgrade_under_load();
+    releases::run();
+    ExitCode::SUCCESS
+}
+
+fn upgrade_under_load() {
     let mut members = Members::new();
     (0..3).for_each(|id| members.start(id, "old"));
-    let (client, other) = (members.connect(), members.connect().with_codec(Codec::Compact));
+    let (client, other) = (members.connect::<Sum>(), members.connect().with_codec(Codec::Compact));
     let first = client.execute_once("key", &1000).unwrap();
     let load = std::thread::spawn(move || send(&other));
     upgrade(&mut members, &client);
@@ -48,7 +55,7 @@ fn main() -> ExitCode {
     }
     IS_OVER.store(true, Relaxed);
     load.join().unwrap();
-    let again = members.connect();
+    let again = members.connect::<Sum>();
     let answer = block_on(std::pin::pin!(again.execute_once_async("key", &1000)), Duration::MAX);
     assert_eq!(answer, Some(Ok(first)));
     assert_eq!(again.execute_once("key", &1), Err(Refusal::KeyReused.into()));
@@ -58,7 +65,6 @@ fn main() -> ExitCode {
     let replay = members.tool(&format!("replay node2 --from 0 --program {program}")).unwrap();
     assert!(replay.contains(&format!("sum = {sum}\n")), "{replay}");
     println!("each of {} commands was executed once", ANSWERED.load(Relaxed));
-    ExitCode::SUCCESS
 }
 
 fn send(client: &Client<Sum>) {
@@ -135,7 +141,10 @@ fn refuse_lone_skip(members: &mut Members, client: &Client<Sum>) {
     let line = members.await_failure(0);
     members.tool(command_in(&line)).unwrap();
     members.start(0, "new");
-    assert!(members.await_failure(0).contains("has executed what this one was told to skip"));
+    // The report of another member races with the next fingerprint.
+    let causes = ["has executed what this one was told", "not what the cluster has acknowledged"];
+    let failure = members.await_failure(0);
+    assert!(causes.iter().any(|it| failure.contains(it)), "{failure}");
     members.tool(&format!("{} --undo", command_in(&line))).unwrap();
     (0..3).for_each(|id| members.restart(id, "fixed"));
     report("a skip on one member alone");

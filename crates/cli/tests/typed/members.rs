@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use coracle::typed::Client;
+use coracle::typed::{Client, Service};
 use coracle::{ConnectOptions, os};
 
-use crate::service::{PROGRAM, Sum};
+use crate::service::PROGRAM;
 
 const HOSTS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
 const BASE_PORT: u16 = 21_640;
@@ -47,14 +47,19 @@ impl Members {
         members
     }
 
-    pub(crate) fn connect(&self) -> Client<Sum> {
+    pub(crate) fn connect<S: Service>(&self) -> Client<S> {
         let options = ConnectOptions::new().key_file(self.directory.join("keys/op.key"));
         Client::connect_with(HOSTS, options.base_port(BASE_PORT)).unwrap()
     }
 
     pub(crate) fn tool(&self, line: &str) -> Result<String, String> {
+        self.tool_with("fixed", line)
+    }
+
+    /// `program` is the one that `coracle replay` gets when it starts this test.
+    pub(crate) fn tool_with(&self, program: &str, line: &str) -> Result<String, String> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
-        command.current_dir(&self.directory).env(PROGRAM, "fixed").args(line.split(' '));
+        command.current_dir(&self.directory).env(PROGRAM, program).args(line.split(' '));
         let output = command.output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() { Ok(text) } else { Err(text) }
@@ -83,6 +88,11 @@ impl Members {
     pub(crate) fn restart(&mut self, id: usize, program: &str) {
         self.start(id, program);
         until(|| self.tool(&format!("describe node{id} --check")).is_ok());
+    }
+
+    pub(crate) fn await_end(&mut self, id: usize) {
+        until(|| self.processes[id].as_mut().unwrap().try_wait().unwrap().is_some());
+        assert!(self.processes[id].take().unwrap().wait().unwrap().success());
     }
 
     pub(crate) fn wipe(&mut self, id: usize) {

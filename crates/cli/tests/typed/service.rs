@@ -1,8 +1,12 @@
-//! Three programs of one service: the old one, the new one with a bug, and the fixed one.
+//! Three programs of one service: the old one, the new one with a bug, and the fixed one. And
+//! the releases of a second service.
 
 use std::process::ExitCode;
 
-use coracle::typed::{self, Context, OnTimer, Previous, QueryContext, Service, State, Timers};
+use coracle::typed::{
+    self, Context, Data, OnTimer, Options, Previous, QueryContext, Service, State, Table, Timers,
+};
+use serde::{Deserialize, Serialize};
 
 /// The environment variable that makes this test a member, with one of these programs.
 pub(crate) const PROGRAM: &str = "TYPED_PROGRAM";
@@ -47,10 +51,61 @@ impl<const RULES: u32, const HAS_BUG: bool> OnTimer<u64> for Sum<RULES, HAS_BUG>
     }
 }
 
+/// Declares a release of a service that adds a row with these fields for each command. It answers
+/// with the number of rows, and the rules.
+macro_rules! orders {
+    ($name:ident $row:ident { $($field:ident),* } $rules:literal, $key_bytes:expr,
+     $previous:expr) => {
+        #[derive(Default, State)]
+        pub(crate) struct $name {
+            orders: Table<usize, $row>,
+        }
+
+        #[derive(Serialize, Deserialize, Data)]
+        struct $row { $($field: Option<u32>),* }
+
+        impl Service for $name {
+            type Command = ();
+            type Query = ();
+            type Answer = (usize, u32);
+            const RULES: u32 = $rules;
+
+            fn configure(options: &mut Options) {
+                options.key_bytes = $key_bytes;
+            }
+
+            fn execute(&mut self, _: &mut Context<'_, Self>, (): ()) -> (usize, u32) {
+                self.orders.insert(self.orders.len() + 1, $row { $($field: Some(7)),* });
+                (self.orders.len(), $rules)
+            }
+
+            fn query(&self, _: &QueryContext<'_>, (): ()) -> (usize, u32) {
+                (self.orders.len(), $rules)
+            }
+
+            fn previous() -> Option<Previous<Self>> {
+                $previous
+            }
+        }
+    };
+}
+
+orders!(Orders Order { code } 1, 2 << 10, None);
+orders!(Roomy RoomyOrder { code } 1, 1 << 20, None);
+orders!(Lossy LossyOrder { voucher } 2, 1 << 20, Some(Previous::new::<Roomy>()));
+orders!(Dropping DroppingOrder { voucher } 2, 1 << 20,
+    Some(Previous::new::<Roomy>().dropping(["orders.code"])));
+orders!(Fees OrderWithFee { code, fee } 2, 1 << 20, None);
+
 pub(crate) fn run(program: &str) -> ExitCode {
     match program {
         "old" => typed::run::<Sum<1>>(),
         "new" => typed::run::<Sum<2, true>>(),
+        "orders" => typed::run::<Orders>(),
+        "roomy" => typed::run::<Roomy>(),
+        "lossy" => typed::run::<Lossy>(),
+        "dropping" => typed::run::<Dropping>(),
+        "fees" => typed::run::<Fees>(),
         _ => typed::run::<Sum>(),
     }
 }

@@ -5,12 +5,16 @@ use std::io;
 use std::path::Path;
 
 use runtime::files::Files;
-use wire::cluster::rules::{RulesReport, SKIPPED_MAX};
+use wire::cluster::rules::{
+    LimitState, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport, SKIPPED_MAX,
+};
 use wire::position::Position;
 
+use crate::StateHasher;
 use crate::requests::Requests;
 
-/// In the cluster directory: a log position in each line. `coracle skip` writes it.
+/// In the cluster directory: a log position or a [`skipped_value`] in each line. `coracle skip`
+/// writes it.
 pub const SKIP_FILE_NAME: &str = "skipped.txt";
 
 /// A service whose rules an operator can switch, and whose events an operator can skip.
@@ -46,6 +50,38 @@ pub trait Managed {
     fn is_converted(&self) -> bool {
         false
     }
+    /// After a failure: whether the log or the snapshot needs rules that the program no longer has.
+    /// A later snapshot may not need them.
+    fn lacks_earlier_rules(&self) -> bool {
+        false
+    }
+    /// `None` if the service neither rehearses migrations nor has limits.
+    fn release_state(&self) -> Option<ReleaseState> {
+        None
+    }
+}
+
+/// What a service tells its consensus module, besides its rules. It is no part of the state.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ReleaseState {
+    /// The position of the last rehearsal or switch; 0 for none.
+    pub attempt_position: i64,
+    /// The rules to which that was to lead.
+    pub attempt_rules: u32,
+    /// Why it has failed.
+    pub refusal: Option<String>,
+    /// The log alone does not lead beyond this position, so a later snapshot is needed; 0 for none.
+    pub gap_position: i64,
+    /// In the order of `Limit::ALL`.
+    pub limits: Vec<LimitState>,
+}
+
+/// What [`Managed::skip`] gets if an operator gives up the values with this path in the snapshot at
+/// `position`. It is negative, so no event has it.
+#[must_use]
+pub fn skipped_value(position: i64, path: &str) -> i64 {
+    StateHasher::new().word(position).bytes(path.as_bytes()).finish().cast_signed() | i64::MIN
 }
 
 /// The part of a panic's message that names the way past it.
@@ -84,6 +120,20 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         member_id: -1,
         cluster_id: -1,
         skipped: &words.flat_map(i64::to_le_bytes).collect::<Vec<_>>(),
+    };
+    requests.push(&report, position);
+    let Some(state) = service.release_state() else { return };
+    let refusal = state.refusal.as_deref().unwrap_or_default();
+    let report = ReleaseReport {
+        log_position: position.0,
+        attempt_position: state.attempt_position,
+        gap_position: state.gap_position,
+        attempt_rules: state.attempt_rules.cast_signed(),
+        format: service.format().cast_signed(),
+        member_id: -1,
+        cluster_id: -1,
+        limits: &state.limits.iter().flat_map(|it| it.to_bytes()).collect::<Vec<_>>(),
+        refusal: &refusal.as_bytes()[..refusal.len().min(REFUSAL_LENGTH_MAX)],
     };
     requests.push(&report, position);
 }

@@ -8,16 +8,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::ingress::payload_length_max;
+use wire::cluster::log::TimerEvent;
+use wire::cluster::query::encode_into;
+use wire::cluster::rules::Signal;
 use wire::cluster::{CloseReason, Role};
 use wire::position::Position;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Event};
 use crate::container::config::Config;
 use crate::host::Host;
+use crate::managed::Managed;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
 use crate::snapshot::container_part::{self, LoadProgress};
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 use crate::trace::{LogEvent, Output};
+use crate::{Payload, Query, QueryError};
 
 /// [`Replayer::state`] fails after this many successive calls of `take_snapshot` that write
 /// nothing.
@@ -61,31 +66,26 @@ pub struct ReplayedEvent {
 /// [`Replayer::start`], then [`Replayer::on_log`] for each message of the log.
 pub struct Replayer {
     host: Host,
-    shared: Arc<Mutex<Shared>>,
+    /// The event that the [`RecordedService`] in the host has handled last.
+    last: Arc<Mutex<ReplayedEvent>>,
     progress: LoadProgress,
     longest_message: usize,
-}
-
-/// Shared by the [`Replayer`] and the [`RecordedService`] in its host.
-struct Shared {
-    service: Box<dyn ClusteredService>,
-    /// The event that the service has handled last.
-    last: ReplayedEvent,
 }
 
 impl Replayer {
     /// Creates a replayer. Does not call the service yet.
     #[must_use]
     pub fn new(service: Box<dyn ClusteredService>, start: &ReplayStart) -> Self {
-        let shared = Arc::new(Mutex::new(Shared { service, last: ReplayedEvent::default() }));
+        let last = Arc::default();
         let ReplayStart { service_id, app_version, .. } = *start;
         let config = Config { service_id, app_version, ..Config::default() };
-        let mut host = Host::new(Box::new(RecordedService(Arc::clone(&shared))), &config);
+        let mut host =
+            Host::new(Box::new(RecordedService { service, last: Arc::clone(&last) }), &config);
         host.event.position = start.position;
         host.event.time = start.time;
         host.event.leadership_term_id = start.leadership_term_id;
         let longest_message = payload_length_max(start.term_length);
-        Self { host, shared, progress: LoadProgress::Start, longest_message }
+        Self { host, last, progress: LoadProgress::Start, longest_message }
     }
 
     /// Restores one message of the recording of a snapshot.
@@ -99,7 +99,30 @@ impl Replayer {
 
     /// Lets a typed service skip the event at this position, as the cluster has.
     pub fn skip(&mut self, position: Position) {
-        lock(&self.shared).service.as_managed().into_iter().for_each(|it| it.skip(position.0));
+        self.host.managed().into_iter().for_each(|it| it.skip(position.0));
+    }
+
+    /// `None` unless the service is typed.
+    #[doc(hidden)]
+    pub fn managed(&mut self) -> Option<&mut dyn Managed> {
+        self.host.managed()
+    }
+
+    /// Lets a typed service rehearse the switch to its newest rules. Returns why that is refused.
+    ///
+    /// # Errors
+    /// The service is not typed, or does not rehearse because it has no later rules.
+    pub fn rehearse(&mut self) -> Result<Option<String>, String> {
+        let rules = self.host.managed().ok_or("the service is not typed")?.newest_rules();
+        let Event { leadership_term_id, time: timestamp, position, .. } = self.host.event;
+        let correlation_id = Signal::Rehearse(rules).id();
+        let mut bytes = Vec::new();
+        encode_into(&TimerEvent { leadership_term_id, correlation_id, timestamp }, &mut bytes);
+        self.on_log(&bytes, position)?;
+        let state = self.host.managed().and_then(|it| it.release_state());
+        let state =
+            state.filter(|it| (it.attempt_position, it.attempt_rules) == (position.0, rules));
+        Ok(state.ok_or("the service has no switch to rehearse at this position")?.refusal)
     }
 
     /// Starts the service, and makes it the leader.
@@ -132,7 +155,7 @@ impl Replayer {
         // Drops the service's requests to the cluster: the log already contains their results.
         self.host.requests.drain(|_, _| true);
         self.host.tail.sealed.clear();
-        let mut last = std::mem::take(&mut lock(&self.shared).last);
+        let mut last = std::mem::take(&mut *lock(&self.last));
         // A batch is one event here, with the outputs of all its messages.
         if let Some(LogEvent::Message(_, bytes)) = &mut last.event
             && let Some((_, payload)) = SessionMessageHeader::split(message)
@@ -173,22 +196,30 @@ impl Replayer {
     }
 
     /// Calls `read` with the service, for example to let the service describe its messages.
+    ///
+    /// # Panics
+    /// `read` panics.
     pub fn with_service<T>(&self, read: impl FnOnce(&dyn ClusteredService) -> T) -> T {
-        read(&*lock(&self.shared).service)
+        let mut result = None;
+        self.host.agrees(|service| result.replace(read(service)).is_none());
+        result.unwrap_or_else(|| panic!("the service has panicked"))
     }
 }
 
 /// Ignores poisoning: the host reports a panic of the service.
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(last: &Mutex<ReplayedEvent>) -> MutexGuard<'_, ReplayedEvent> {
+    last.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Passes calls on to the service, and stores each event with its outputs.
-struct RecordedService(Arc<Mutex<Shared>>);
+struct RecordedService {
+    service: Box<dyn ClusteredService>,
+    last: Arc<Mutex<ReplayedEvent>>,
+}
 
 impl RecordedService {
-    fn on_event(&self, cluster: &mut Cluster<'_>, event: LogEvent) {
-        let Shared { service, last } = &mut *lock(&self.0);
+    fn on_event(&mut self, cluster: &mut Cluster<'_>, event: LogEvent) {
+        let (service, last) = (&mut self.service, &mut *lock(&self.last));
         // Stored before the call, so that the event is known after a panic.
         let event = last.event.insert(event);
         last.outputs.extend(cluster.record(|it| event.deliver(&mut **service, it)).outputs);
@@ -197,11 +228,11 @@ impl RecordedService {
 
 impl ClusteredService for RecordedService {
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
-        lock(&self.0).service.on_snapshot(cluster, message);
+        self.service.on_snapshot(cluster, message);
     }
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
-        lock(&self.0).service.on_start(cluster);
+        self.service.on_start(cluster);
     }
 
     fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
@@ -218,7 +249,7 @@ impl ClusteredService for RecordedService {
     }
 
     fn accepts_batches(&self) -> bool {
-        lock(&self.0).service.accepts_batches()
+        self.service.accepts_batches()
     }
 
     fn on_session_close(
@@ -243,10 +274,42 @@ impl ClusteredService for RecordedService {
         cluster: &mut Cluster<'_>,
         writer: &mut SnapshotWriter<'_>,
     ) -> Step {
-        lock(&self.0).service.take_snapshot(cluster, writer)
+        self.service.take_snapshot(cluster, writer)
     }
 
     fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) {
-        lock(&self.0).service.on_role_change(cluster, role);
+        self.service.on_role_change(cluster, role);
+    }
+
+    fn state_hash(&self) -> Option<u64> {
+        self.service.state_hash()
+    }
+
+    fn build_name(&self) -> Option<&str> {
+        self.service.build_name()
+    }
+
+    fn as_managed(&mut self) -> Option<&mut dyn Managed> {
+        self.service.as_managed()
+    }
+
+    fn describe(&self, payload: Payload<'_>) -> Option<String> {
+        self.service.describe(payload)
+    }
+
+    fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
+        self.service.query(query, answer)
+    }
+
+    fn accepts_callers(&self) -> bool {
+        self.service.accepts_callers()
+    }
+
+    fn may_read_feed(&self, principal: &[u8]) -> bool {
+        self.service.may_read_feed(principal)
+    }
+
+    fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
+        self.service.new_instance()
     }
 }

@@ -104,6 +104,15 @@ impl LogEvent {
                 }
                 Some(Signal::Switch(rules)) => format!("an operator switches to rules {rules}"),
                 Some(Signal::Skipped(position)) => format!("the leader has skipped {position}"),
+                Some(Signal::Rehearse(rules)) => {
+                    format!("the switch to rules {rules} is rehearsed")
+                }
+                Some(Signal::Constant(limit, value)) => {
+                    format!("the leader's program has {} = {value}", limit.name())
+                }
+                Some(Signal::SetLimit(limit, value)) => {
+                    format!("an operator sets {} = {value}", limit.name())
+                }
                 _ => format!("timer {} expires", timer.0),
             },
             Self::NewTerm(term) => {

@@ -14,7 +14,7 @@ use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
 use wire::cluster::fingerprint::StateVote;
 use wire::cluster::retention::SnapshotCommand;
-use wire::cluster::rules::RulesReport;
+use wire::cluster::rules::{ReleaseReport, RulesReport};
 use wire::cluster::state_hash::StateHash;
 use wire::counters::{CounterId, CounterTypeId};
 use wire::message::Message as _;
@@ -127,6 +127,7 @@ pub struct Services {
     pub(crate) votes: Vec<StateVote>,
     /// The last report of a typed service.
     rules: Option<Vec<u8>>,
+    release: Vec<u8>,
     /// Whether a container has asked from where to copy events.
     pub(crate) wants_feed_sources: bool,
     buffer: Vec<u8>,
@@ -145,6 +146,7 @@ impl Services {
             state_hashes: VecDeque::new(),
             votes: Vec::new(),
             rules: None,
+            release: Vec::new(),
             wants_feed_sources: false,
             buffer: Vec::new(),
         }
@@ -158,7 +160,7 @@ impl Services {
         mut on_input: impl FnMut(ServiceInput<'_>),
         mut on_error: impl FnMut(ServicesError),
     ) -> usize {
-        let Self { assembler, containers, queries, state_hashes, rules, .. } = self;
+        let Self { assembler, containers, queries, state_hashes, rules, release, .. } = self;
         state_hashes.drain(..state_hashes.len().saturating_sub(STATE_HASHES_MAX));
         self.subscription.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
@@ -174,6 +176,9 @@ impl Services {
                     }
                     Ok(None) if RulesReport::decode(message.payload()).is_ok() => {
                         *rules = Some(message.payload().to_vec());
+                    }
+                    Ok(None) if ReleaseReport::decode(message.payload()).is_ok() => {
+                        message.payload().clone_into(release);
                     }
                     Ok(None) if FeedSources::decode(message.payload()).is_ok() => {
                         self.wants_feed_sources = true;
@@ -201,6 +206,11 @@ impl Services {
     #[inline]
     pub(crate) fn rules(&self) -> Option<RulesReport<'_>> {
         RulesReport::decode(self.rules.as_ref()?).ok()
+    }
+
+    /// `None` unless a typed service that rehearses migrations has started.
+    pub(crate) fn release(&self) -> Option<ReleaseReport<'_>> {
+        ReleaseReport::decode(&self.release).ok()
     }
 
     /// Gives the services a message that is repeated, so it may be lost.

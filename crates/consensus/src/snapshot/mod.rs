@@ -82,8 +82,8 @@ impl ReplicatedState {
             });
         }
         for (correlation_id, deadline) in self.timers.iter() {
-            // Only the leader has this timer. After a restore it would switch without a check.
-            if deadline == 0 && matches!(Signal::of(correlation_id.0), Some(Signal::Switch(_))) {
+            // Only the leader has this timer. After a restore it would fire without a check.
+            if deadline == 0 && Signal::of(correlation_id.0).is_some_and(Signal::is_proposal) {
                 continue;
             }
             write(SnapshotItem::Timer { correlation_id, deadline });
@@ -178,15 +178,19 @@ impl ReplicatedState {
 
 #[cfg(test)]
 mod tests {
+    use wire::cluster::rules::Limit;
+
     use super::*;
     use crate::state::service::Services;
     use crate::state::session::Sessions;
 
     #[test]
-    fn a_snapshot_has_no_proposed_switch() {
+    fn a_snapshot_has_no_proposal_of_the_leader() {
         let (sessions, services) = (Sessions::new(1, Nanos(1)), Services::new(1, 1));
         let mut state = ReplicatedState { sessions, services, timers: Default::default() };
-        for signal in [Signal::Switch(2), Signal::Alarm] {
+        let limits = [Signal::Constant(Limit::KeyTime, 1), Signal::SetLimit(Limit::KeyBytes, 1)];
+        let others = [Signal::Switch(2), Signal::Rehearse(2), Signal::Alarm];
+        for signal in limits.into_iter().chain(others) {
             state.timers.schedule(CorrelationId(signal.id()), 0, None);
         }
         let mut written = alloc::vec::Vec::new();

@@ -14,7 +14,7 @@ mod server;
 mod worker;
 
 pub use cluster_service::replay::ReplayStart;
-pub use protocol::{Batch, EventText, StateText};
+pub use protocol::{Batch, EventText, RulesState, StateText};
 pub use server::{serve, serve_only};
 pub use worker::{Worker, WorkerError};
 

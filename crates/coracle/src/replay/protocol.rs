@@ -34,6 +34,10 @@ pub(super) mod request {
     pub(in crate::replay) const STATE_HASH: u8 = b'h';
     /// Reply: the `StateText`.
     pub(in crate::replay) const STATE: u8 = b't';
+    /// Reply: the `RulesState` of a typed service.
+    pub(in crate::replay) const RULES: u8 = b'u';
+    /// Rehearses the switch to the newest rules. Reply: why it is refused, or null.
+    pub(in crate::replay) const REHEARSE: u8 = b'm';
 }
 
 /// What a service did for a number of log messages.
@@ -68,6 +72,18 @@ pub struct StateText {
     pub gauges: Vec<(String, i64)>,
     /// Hash and text of each message of the service's snapshot.
     pub records: Vec<(u64, String)>,
+}
+
+/// The rules of a typed service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RulesState {
+    /// 0 until the log names them.
+    pub in_force: u32,
+    /// The highest that the program has.
+    pub newest: u32,
+    /// Whether the snapshot had other rules, and was converted as in a release with a pause.
+    pub is_converted: bool,
 }
 
 pub(super) fn write_request(target: &mut impl Write, kind: u8, parts: &[&[u8]]) -> io::Result<()> {

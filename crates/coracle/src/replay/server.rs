@@ -13,7 +13,7 @@ use serde::Serialize;
 use wire::position::Position;
 
 use super::WORKER_FLAG;
-use super::protocol::{self, Batch, EventText, GREETING, StateText, request};
+use super::protocol::{self, Batch, EventText, GREETING, RulesState, StateText, request};
 
 /// Runs one of the services for `coracle replay`, until that command ends. `services` are in the
 /// order of their ids.
@@ -113,9 +113,17 @@ impl Server {
                 reply(socket, &result.map(|()| sum))?;
             }
             request::STATE => reply(socket, &self.state())?,
+            request::RULES => reply(socket, &self.rules())?,
+            request::REHEARSE => reply(socket, &self.replayer.rehearse())?,
             _ => return Err(format!("unknown request {kind} of coracle replay").into()),
         }
         Ok(())
+    }
+
+    fn rules(&mut self) -> Result<RulesState, String> {
+        let service = self.replayer.managed().ok_or("the service is not typed")?;
+        let (in_force, newest) = (service.rules(), service.newest_rules());
+        Ok(RulesState { in_force, newest, is_converted: service.is_converted() })
     }
 
     fn has_failed(&self) -> bool {

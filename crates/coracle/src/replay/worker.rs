@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster_service::replay::ReplayStart;
 use serde::de::DeserializeOwned;
 
-use super::protocol::{self, Batch, EventText, GREETING, StateText, request};
+use super::protocol::{self, Batch, EventText, GREETING, RulesState, StateText, request};
 
 /// How long a program may take to create its services and write the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
@@ -120,6 +120,16 @@ impl Worker {
     /// The gauges and the snapshot of the service, as text.
     pub fn state(&mut self) -> Result<StateText, WorkerError> {
         self.call(request::STATE, &[])
+    }
+
+    /// The rules of a typed service.
+    pub fn rules(&mut self) -> Result<RulesState, WorkerError> {
+        self.call(request::RULES, &[])
+    }
+
+    /// Rehearses the switch to the newest rules of the program. Returns why it is refused.
+    pub fn rehearse(&mut self) -> Result<Option<String>, WorkerError> {
+        self.call(request::REHEARSE, &[])
     }
 
     fn call<T: DeserializeOwned>(&mut self, kind: u8, body: &[u8]) -> Result<T, WorkerError> {

@@ -30,12 +30,12 @@ use std::process::ExitCode;
 pub use client::{Client, ClientError, Pending};
 pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, State};
-#[doc(hidden)]
-pub use typed::{Field, derived};
 pub use typed::{
     Codec, Context, Data, Events, OnTimer, Options, Previous, QueryContext, Refusal, Reports,
     Service, State, Table, TestService, Timers, Typed,
 };
+#[doc(hidden)]
+pub use typed::{Field, derived};
 
 /// The `main` function of a member that runs `S`. It takes the arguments of
 /// [`run_service`](crate::run_service).

@@ -1,4 +1,4 @@
-//! Executes the events of the log: commands, timers, and changes of the rules.
+//! Executes the events of the log: commands, timers and signals.
 
 use cluster_service::managed::Managed as _;
 use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
@@ -79,7 +79,7 @@ impl Runner {
     }
 
     /// Runs code of the user, whose position is `offset` before that of the event.
-    fn unless_skipped<T>(
+    pub(super) fn unless_skipped<T>(
         &mut self,
         cluster: &mut Cluster<'_>,
         offset: i64,
@@ -109,14 +109,17 @@ impl Runner {
             (Some(Signal::Format(format)), _) => {
                 return self.head.set_format(format).unwrap_or_else(|cause| cluster.fail(cause));
             }
+            (Some(Signal::Constant(limit, value)), _) => return self.on_constant(limit, value),
+            (Some(Signal::SetLimit(limit, value)), _) => return self.on_set_limit(limit, value),
             (Some(Signal::Begin(rules)), 0) => {
                 cluster.cancel_timer(TimerId(Signal::Begin(self.newest_rules()).id()));
                 self.begin(rules).map(|()| self.service.rebuild())
             }
             (_, 0) => return,
-            (Some(Signal::Switch(rules)), present) if rules > present => {
-                self.unless_skipped(cluster, 0, |this, _| this.switch(rules)).unwrap_or(Ok(()))
+            (Some(Signal::Rehearse(rules)), _) => {
+                return self.rehearse(cluster.position().0, rules);
             }
+            (Some(Signal::Switch(rules)), it) if rules > it => self.on_switch(cluster, rules),
             (Some(Signal::Skipped(position)), _) => self.confirm(position),
             (Some(Signal::Alarm), _) => return self.on_alarm(cluster),
             _ => return,
@@ -153,6 +156,9 @@ impl Runner {
     }
 
     fn confirm(&mut self, position: i64) -> Result<(), String> {
+        if self.head.refused.remove(&position) {
+            self.head.skipped.insert(position, true);
+        }
         self.head.skipped.get_mut(&position).map(|is_confirmed| *is_confirmed = true).ok_or_else(
             || {
                 format!(
@@ -161,38 +167,5 @@ impl Runner {
                 )
             },
         )
-    }
-
-    pub(super) fn begin(&mut self, rules: u32) -> Result<(), String> {
-        self.service = (self.versions[self.index_of(rules)?].new)();
-        self.adopt(rules);
-        Ok(())
-    }
-
-    fn switch(&mut self, rules: u32) -> Result<(), String> {
-        for version in &self.versions[self.index_of(self.head.rules)? + 1..=self.index_of(rules)?] {
-            let old = std::mem::replace(&mut self.service, (version.new)());
-            self.service = version.migrate.as_ref().expect("it has a previous version")(old);
-        }
-        self.adopt(rules);
-        Ok(())
-    }
-
-    fn adopt(&mut self, rules: u32) {
-        (self.head.rules, self.options) = (rules, self.service.options());
-        self.outbox.set_limits(self.options.reports);
-        self.answers.set_key_limits(self.options.key_time, self.options.key_bytes);
-    }
-
-    fn index_of(&self, rules: u32) -> Result<usize, String> {
-        self.versions.iter().position(|it| it.number == rules).ok_or_else(|| {
-            let own: Vec<_> = self.versions.iter().map(|it| it.number.to_string()).collect();
-            let remedy = match rules > self.newest_rules() {
-                true => "start a newer program",
-                false => "name them in Service::previous",
-            };
-            let own = own.join(" and ");
-            format!("the log needs rules {rules}, and this program has only rules {own}: {remedy}")
-        })
     }
 }

@@ -1,11 +1,12 @@
 //! [`Head`]: the part of the state that belongs to the runner itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_service::StateHasher;
 use serde::{Deserialize, Serialize};
 use wire::cluster::rules::FORMAT;
 
+use super::limits::LoggedLimit;
 use crate::Data;
 
 /// The first record of a snapshot. In format 3 the fields from `format` on are empty, and neither
@@ -25,6 +26,12 @@ pub(super) struct Head {
     /// A hash of all answers in their order, because the deduplication forgets them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) answers: u64,
+    /// By their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) limits: BTreeMap<String, LoggedLimit>,
+    /// The positions of refused switches, until the log confirms them as skipped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) refused: BTreeSet<i64>,
 }
 
 impl Data for Head {}

@@ -1,8 +1,12 @@
 //! [`Typed`]: runs a [`Service`] as a `ClusteredService`.
 
+pub(crate) mod conversion;
 mod describe;
 mod events;
 mod head;
+mod limits;
+mod migration;
+mod releases;
 pub(crate) mod rules;
 mod snapshot;
 
@@ -10,7 +14,7 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-use cluster_service::managed::Managed;
+use cluster_service::managed::{Managed, ReleaseState};
 use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
@@ -19,6 +23,7 @@ use cluster_service::{
 use crate::versions::{Version, versions_of};
 use crate::{Options, Service};
 use head::Head;
+use releases::Pause;
 use rules::Rules;
 
 /// A [`Service`] in the form that nodes, containers and the test kit take. A node has at most one.
@@ -36,6 +41,11 @@ struct Runner {
     versions: Vec<Version>,
     /// Until the log names the first rules, this is the newest version, and no part of the state.
     service: Box<dyn Rules>,
+    /// See [`snapshot::find_tables`].
+    tables: Vec<(usize, u64)>,
+    /// The options that this program has for the rules in force.
+    constants: Options,
+    /// The same, with the limits of the log.
     options: Options,
     head: Head,
     answers: Deduplication,
@@ -46,6 +56,13 @@ struct Runner {
     running: Option<i64>,
     /// The field of the last restored record; `None` before the head.
     restored: Option<String>,
+    /// Set if the snapshot is that of a shutdown.
+    shutdown_position: Option<i64>,
+    /// Set if that snapshot has other rules.
+    pause: Option<Pause>,
+    /// Its limits are left empty.
+    release: ReleaseState,
+    lacks_earlier_rules: bool,
     answer: Vec<u8>,
     report: Vec<u8>,
 }
@@ -114,8 +131,11 @@ impl<S: Service> ClusteredService for Typed<S> {
         self.runner.restore(record).unwrap_or_else(|cause| cluster.fail(cause));
     }
 
-    fn on_start(&mut self, _: &mut Cluster<'_>) {
-        self.runner.service.rebuild();
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) {
+        match self.runner.check_pause() {
+            Ok(()) => self.runner.service.rebuild(),
+            Err(cause) => cluster.fail(cause),
+        }
     }
 
     fn state_hash(&self) -> Option<u64> {
@@ -153,12 +173,15 @@ impl<S: Service> ClusteredService for Typed<S> {
 
 impl Runner {
     fn new<S: Service>() -> Self {
+        let service = Box::new(S::default());
         Self {
             new: Self::new::<S>,
             build_name: S::BUILD,
             type_name: std::any::type_name::<S>(),
             versions: versions_of::<S>(),
-            service: Box::new(S::default()),
+            constants: service.options(),
+            service,
+            tables: Vec::new(),
             options: Options::default(),
             head: Head::default(),
             answers: Deduplication::marked_only(DeduplicationLimits::default()),
@@ -166,6 +189,10 @@ impl Runner {
             to_skip: BTreeSet::new(),
             running: None,
             restored: None,
+            shutdown_position: None,
+            pause: None,
+            release: ReleaseState::default(),
+            lacks_earlier_rules: false,
             answer: Vec::new(),
             report: Vec::new(),
         }
@@ -199,5 +226,27 @@ impl Managed for Runner {
 
     fn type_name(&self) -> &'static str {
         self.type_name
+    }
+
+    fn on_shutdown_snapshot(&mut self, position: i64) {
+        self.shutdown_position = Some(position);
+    }
+
+    fn is_converted(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    fn running_hash(&self) -> Option<u64> {
+        Some(self.head.answers ^ self.service.hash_of_tables(&self.tables))
+    }
+
+    fn lacks_earlier_rules(&self) -> bool {
+        self.lacks_earlier_rules
+    }
+
+    fn release_state(&self) -> Option<ReleaseState> {
+        let mut state = self.release.clone();
+        state.limits = self.limit_states();
+        Some(state)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 
-use cluster_service::Query;
+use cluster_service::{Query, StateHasher};
 
 use crate::codec::{decode, decode_request, text};
 use crate::context::Scope;
@@ -22,6 +22,8 @@ pub(crate) trait Rules: Any + Send {
     fn fire(&mut self, field: usize, scope: Option<Scope<'_>>);
     fn fields(&self) -> Vec<(&'static str, &dyn Stored)>;
     fn field_mut(&mut self, name: &str) -> Option<&mut dyn Stored>;
+    /// Combines the hashes of the fields with these indexes and these hashes of their names.
+    fn hash_of_tables(&self, tables: &[(usize, u64)]) -> u64;
     fn rebuild(&mut self);
     fn command_text(&self, bytes: &[u8]) -> Result<String, String>;
     fn query_text(&self, bytes: &[u8]) -> Result<String, String>;
@@ -72,6 +74,13 @@ impl<S: Service> Rules for S {
 
     fn field_mut(&mut self, name: &str) -> Option<&mut dyn Stored> {
         Some((S::FIELDS.iter().find(|it| it.name == name)?.get_mut)(self))
+    }
+
+    fn hash_of_tables(&self, tables: &[(usize, u64)]) -> u64 {
+        let hash = |&(index, name): &(usize, u64)| {
+            StateHasher::new().hash(name ^ (S::FIELDS[index].get)(self).state_hash()).finish()
+        };
+        tables.iter().map(hash).fold(0, u64::wrapping_add)
     }
 
     fn rebuild(&mut self) {

@@ -7,6 +7,7 @@ use runtime::point::is_bug_injected;
 
 use super::Runner;
 use super::head::Head;
+use super::rules::Rules;
 use crate::Stored;
 use crate::state::hash::hash_of;
 
@@ -14,6 +15,8 @@ pub(super) const HEAD: u8 = b'T';
 pub(super) const FIELD: u8 = b'f';
 pub(super) const ANSWERS: u8 = b'd';
 pub(super) const REPORTS: u8 = b'r';
+/// The record of a table without rows. Other empty values have a shorter encoding.
+pub(super) const EMPTY_TABLE: &[u8] = b"\xdc\0\0";
 
 /// The name in the record of a field, and the rest.
 pub(super) fn split_name(record: &[u8]) -> Option<(&str, &[u8])> {
@@ -28,6 +31,20 @@ pub(super) fn hash_fields(fields: &[(&str, &dyn Stored)], has_variants: bool) ->
         false => hash_of(&(name, field.state_hash())),
     });
     hashes.fold(0, u64::wrapping_add)
+}
+
+/// The index and the hash of the name of each table and each set of timers, whose hashes take no
+/// time. Only these fields write [`EMPTY_TABLE`].
+pub(super) fn find_tables(mut scratch: Box<dyn Rules>) -> Vec<(usize, u64)> {
+    let names: Vec<_> = scratch.fields().iter().map(|(name, _)| *name).collect();
+    let mut is_table = |name| {
+        scratch.field_mut(name).is_some_and(|field| {
+            field.restore_unchecked(EMPTY_TABLE, true).is_ok()
+                && field.records_after(&[]).eq([EMPTY_TABLE])
+        })
+    };
+    let tables = names.into_iter().enumerate().filter(|(_, name)| is_table(name));
+    tables.map(|(index, name)| (index, hash_of(&name))).collect()
 }
 
 /// Returns the record with the name of its field, if a restore would give the same values.
@@ -79,20 +96,12 @@ impl Runner {
                 self.head = Head::read(rest).ok_or(foreign)?;
                 self.head.set_format(self.head.format)?;
                 self.restored = Some(String::new());
-                if self.head.rules > 0 { self.begin(self.head.rules) } else { Ok(()) }
+                if self.head.rules > 0 { self.begin_restore() } else { Ok(()) }
             }
             ([FIELD, rest @ ..], Some(last)) => {
                 let (name, rest) = split_name(rest).ok_or(foreign)?;
                 let is_first = std::mem::replace(last, name.to_string()) != name;
-                let field = self.service.field_mut(name).ok_or_else(|| "no such field".to_string());
-                field.and_then(|it| it.restore(rest, is_first)).map_err(|cause| {
-                    format!(
-                        "cannot restore {name}: {cause}; if the types of the state have changed, \
-                         start the earlier program again, and release the change with higher \
-                         RULES (docs/services/service-versions.md); if not, this program cannot \
-                         read what it has written, and higher RULES do not help"
-                    )
-                })
+                self.restore_field(name, rest, is_first)
             }
             ([ANSWERS, rest @ ..], Some(_)) => {
                 self.answers.restore(rest).map_err(|it| it.to_string())
@@ -102,5 +111,22 @@ impl Runner {
             }
             _ => Err(foreign.to_string()),
         }
+    }
+
+    fn restore_field(&mut self, name: &str, record: &[u8], is_first: bool) -> Result<(), String> {
+        let field = self.service.field_mut(name);
+        if let Some(pause) = &mut self.pause {
+            let result = pause.conversion.read(name, field, record, is_first);
+            return result.map_err(|cause| self.unconvertible(&cause));
+        }
+        let field = field.ok_or_else(|| "no such field".to_string());
+        field.and_then(|it| it.restore(record, is_first)).map_err(|cause| {
+            format!(
+                "cannot restore {name}: {cause}; if the types of the state have changed, start \
+                 the earlier program again, and release the change with higher RULES \
+                 (docs/services/service-versions.md); if not, this program cannot read what it \
+                 has written, and higher RULES do not help"
+            )
+        })
     }
 }

@@ -1,6 +1,7 @@
 //! The rules of a typed service, and what it has skipped (docs/internals/typed.md). Aeron and
 //! earlier versions of Coracle ignore these messages.
 
+use crate::cluster::operator::Command;
 use crate::message::messages;
 
 /// A report has the newest skipped positions, up to this number.
@@ -10,6 +11,8 @@ pub const FORMAT: u32 = 4;
 /// No rules have this bit. So a program without formats takes [`Signal::Format`] for a switch to
 /// rules that it lacks, and ends.
 const FORMAT_BIT: u32 = 1 << 31;
+/// A longer reason for a refused switch is cut to this many bytes.
+pub const REFUSAL_LENGTH_MAX: usize = 1000;
 /// The highest byte of the id of a signal, less its kind.
 const SIGNAL: u8 = 0xC8;
 
@@ -26,6 +29,139 @@ messages! {
             member_id: i32,
             cluster_id: i32,
         } [skipped]
+    }
+}
+
+messages! {
+    /// From a service to its consensus module, and from there to the other members.
+    #[non_exhaustive]
+    pub enum ReleaseMessage<'a>: schema 111 version 17 {
+        /// Follows each [`RulesReport`] of a service that rehearses migrations. `limits` has a
+        /// [`LimitState`] for each [`Limit`], as three i64. `refusal` is empty unless the last
+        /// attempt of a migration has failed.
+        ReleaseReport = 1701 {
+            log_position: i64,
+            /// The position of the last attempt, which was a rehearsal or a switch; 0 for none.
+            attempt_position: i64,
+            /// The log alone does not lead beyond this position, so a later snapshot is needed; 0
+            /// for none.
+            gap_position: i64,
+            /// The rules of the last attempt.
+            attempt_rules: i32,
+            format: i32,
+            member_id: i32,
+            cluster_id: i32,
+        } [limits, refusal]
+    }
+}
+
+impl ReleaseReport<'_> {
+    /// Each limit with its values.
+    pub fn limit_states(&self) -> impl Iterator<Item = (Limit, LimitState)> {
+        let words = self.limits.as_chunks::<8>().0.as_chunks::<3>().0.iter();
+        Limit::ALL.into_iter().zip(words.map(|words| {
+            let [value, constant, logged] = words.map(i64::from_le_bytes);
+            LimitState::new(value as u64, constant as u64, logged.try_into().ok())
+        }))
+    }
+}
+
+/// A limit of a typed service. It decides results, so only the log changes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Limit {
+    /// Memory for the answers to idempotency keys.
+    KeyBytes,
+    /// For how many milliseconds these answers are kept.
+    KeyTime,
+    /// How many recipients of reports there may be.
+    ReportRecipients,
+    /// How many bytes of reports are kept for one recipient.
+    ReportKeptBytes,
+    /// How many bytes of reports one recipient gets before it has to acknowledge them.
+    ReportWindowBytes,
+}
+
+impl Limit {
+    /// In the order of their numbers.
+    pub const ALL: [Self; 5] = [
+        Self::KeyBytes,
+        Self::KeyTime,
+        Self::ReportRecipients,
+        Self::ReportKeptBytes,
+        Self::ReportWindowBytes,
+    ];
+    /// The highest value that a signal can carry.
+    pub const VALUE_MAX: u64 = (1 << 48) - 1;
+
+    /// The name for operators and in snapshots.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::KeyBytes => "key_bytes",
+            Self::KeyTime => "key_time",
+            Self::ReportRecipients => "reports.recipients",
+            Self::ReportKeptBytes => "reports.kept_bytes",
+            Self::ReportWindowBytes => "reports.window_bytes",
+        }
+    }
+
+    /// The number of this limit above 48 bits of a value.
+    #[must_use]
+    pub const fn pack(self, value: u64) -> i64 {
+        (self as i64 + 1) << 48 | (value & Self::VALUE_MAX) as i64
+    }
+
+    /// The reverse of [`Limit::pack`].
+    #[must_use]
+    pub fn unpack(word: i64) -> Option<(Self, u64)> {
+        let limit = Self::ALL.get(usize::try_from((word >> 48) - 1).ok()?)?;
+        Some((*limit, word as u64 & Self::VALUE_MAX))
+    }
+}
+
+impl Command {
+    /// The highest byte of the code of a command for limits.
+    const LIMITS: i32 = 0x4C;
+
+    /// The command, and the value for `member_id`, that set a [packed](Limit::pack) limit and show
+    /// all limits. With 0 they only show them.
+    #[must_use]
+    pub const fn of_limits(packed: i64) -> (Self, i32) {
+        (Self::Unknown(Self::LIMITS << 24 | (packed >> 32) as i32), packed as i32)
+    }
+
+    /// The reverse of [`Command::of_limits`]; `None` for other commands.
+    #[must_use]
+    pub fn packed_limit(self, member_id: i32) -> Option<i64> {
+        let high = i64::from(self.code() & 0xFF_FFFF);
+        (self.code() >> 24 == Self::LIMITS).then(|| high << 32 | i64::from(member_id as u32))
+    }
+}
+
+/// The values of a [`Limit`] on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LimitState {
+    /// The value in force.
+    pub value: u64,
+    /// The constant of this program for the rules in force.
+    pub constant: u64,
+    /// The constant that the log has named last.
+    pub logged_constant: Option<u64>,
+}
+
+impl LimitState {
+    /// The arguments are the fields.
+    #[must_use]
+    pub const fn new(value: u64, constant: u64, logged_constant: Option<u64>) -> Self {
+        Self { value, constant, logged_constant }
+    }
+
+    /// Its part of [`ReleaseReport::limits`].
+    pub fn to_bytes(self) -> impl Iterator<Item = u8> {
+        let words = [self.value, self.constant, self.logged_constant.unwrap_or(u64::MAX)];
+        words.into_iter().flat_map(u64::to_le_bytes)
     }
 }
 
@@ -52,6 +188,12 @@ pub enum Signal {
     Skipped(i64),
     /// This format is in force from here on.
     Format(u32),
+    /// Each service tries the migration to these rules, and keeps its state.
+    Rehearse(u32),
+    /// The leader's program has this constant for a limit.
+    Constant(Limit, u64),
+    /// An operator sets a limit.
+    SetLimit(Limit, u64),
 }
 
 impl Signal {
@@ -64,6 +206,9 @@ impl Signal {
             Self::Switch(rules) => (2, rules as i64),
             Self::Skipped(position) => (3, position),
             Self::Format(format) => (2, (FORMAT_BIT | format) as i64),
+            Self::Rehearse(rules) => (4, rules as i64),
+            Self::Constant(limit, value) => (5, limit.pack(value)),
+            Self::SetLimit(limit, value) => (6, limit.pack(value)),
         };
         (SIGNAL as i64 + kind) << 56 | value
     }
@@ -76,13 +221,55 @@ impl Signal {
         let format = Self::Format(rules & !FORMAT_BIT);
         let all =
             [Self::Alarm, Self::Begin(rules), format, Self::Switch(rules), Self::Skipped(value)];
-        all.into_iter().find(|signal| signal.id() == id)
+        let of_limits = Limit::unpack(value)
+            .into_iter()
+            .flat_map(|(limit, it)| [Self::Constant(limit, it), Self::SetLimit(limit, it)]);
+        all.into_iter().chain([Self::Rehearse(rules)]).chain(of_limits).find(|it| it.id() == id)
+    }
+
+    /// Whether only the consensus module of the leader sets this timer, after checks that hold only
+    /// for its term.
+    #[must_use]
+    pub const fn is_proposal(self) -> bool {
+        matches!(
+            self,
+            Self::Switch(_) | Self::Rehearse(_) | Self::Constant(..) | Self::SetLimit(..)
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn limits_survive_a_report_and_truncated_ones_are_left_out() {
+        let states = [LimitState::new(1, 2, None), LimitState::new(3, 4, Some(0))];
+        let bytes: Vec<u8> = states.into_iter().flat_map(LimitState::to_bytes).collect();
+        let report = |limits| ReleaseReport {
+            log_position: 0,
+            attempt_position: 0,
+            gap_position: 0,
+            attempt_rules: 0,
+            format: 4,
+            member_id: 0,
+            cluster_id: 0,
+            limits,
+            refusal: &[],
+        };
+        assert!(report(&bytes).limit_states().eq(Limit::ALL.into_iter().zip(states)));
+        assert_eq!(report(&bytes[..47]).limit_states().count(), 1);
+    }
+
+    #[test]
+    fn a_limit_survives_the_request_of_an_operator() {
+        for value in [0, 1 << 31, Limit::VALUE_MAX] {
+            let (command, rest) = Command::of_limits(Limit::KeyTime.pack(value));
+            let limit = command.packed_limit(rest).and_then(Limit::unpack);
+            assert_eq!(limit, Some((Limit::KeyTime, value)));
+        }
+        assert_eq!(Command::Rules.packed_limit(2), None);
+    }
 
     #[test]
     fn signals_have_the_documented_ids() {
@@ -92,6 +279,10 @@ mod tests {
         assert_eq!(of(0xCA00_0000_0000_0002), Some(Signal::Switch(2)));
         assert_eq!(of(0xCA00_0000_8000_0004), Some(Signal::Format(4)));
         assert_eq!(of(0xCB00_0100_0000_0000), Some(Signal::Skipped(1 << 40)));
+        assert_eq!(of(0xCC00_0000_0000_0002), Some(Signal::Rehearse(2)));
+        assert_eq!(of(0xCD01_0000_0000_0400), Some(Signal::Constant(Limit::KeyBytes, 1024)));
+        assert_eq!(of(0xCE02_0000_0000_0009), Some(Signal::SetLimit(Limit::KeyTime, 9)));
+        assert_eq!([0xCD00_0000_0000_0001, 0xCE06_0000_0000_0001].map(of), [None; 2]);
         assert_eq!([0, 1 << 63, u64::MAX, 0xC900_0100_0000_0001].map(of), [None; 4]);
     }
 }

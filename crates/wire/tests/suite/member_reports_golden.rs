@@ -6,7 +6,7 @@
 use coracle_wire::cluster::feed::FeedMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
-use coracle_wire::cluster::rules::RulesMessage;
+use coracle_wire::cluster::rules::{ReleaseMessage, RulesMessage};
 use coracle_wire::cluster::state_hash::StateHashMessage;
 
 fn assert_fields(file: &str, decode: impl Fn(&[u8]) -> String) {
@@ -41,6 +41,13 @@ fn an_identity_report_is_decoded_to_its_fields() {
 fn a_rules_report_is_decoded_to_its_fields() {
     assert_fields(include_str!("data/rules.txt"), |bytes| {
         format!("{:?}", RulesMessage::decode(bytes))
+    });
+}
+
+#[test]
+fn a_release_report_is_decoded_to_its_fields() {
+    assert_fields(include_str!("data/release.txt"), |bytes| {
+        format!("{:?}", ReleaseMessage::decode(bytes))
     });
 }
 

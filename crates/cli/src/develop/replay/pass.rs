@@ -4,7 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use coracle::replay::{Batch, EventText, StateText, WORKER_FLAG, Worker, WorkerError};
+use coracle::replay::{Batch, EventText, RulesState, StateText, WORKER_FLAG, Worker, WorkerError};
+use coracle::wire::cluster::fingerprint::Fingerprint;
+use coracle::wire::message::Message as _;
 
 use super::source::{Messages, Source};
 use crate::Failure;
@@ -53,6 +55,7 @@ pub(super) struct Pass<'a> {
     log: Messages<'a>,
     count: u64,
     position: i64,
+    ignores_fingerprints: bool,
 }
 
 impl<'a> Pass<'a> {
@@ -65,11 +68,15 @@ impl<'a> Pass<'a> {
             });
             workers.push(worker.map_err(|error| format!("{build}: {error}"))?);
         }
-        let position = source.start.position.0;
-        let mut pass = Self { builds, workers, log: source.log()?, count: 0, position };
+        let (position, ignores_fingerprints) =
+            (source.start.position.0, source.ignores_fingerprints);
+        let log = source.log()?;
+        let mut pass = Self { builds, workers, log, count: 0, position, ignores_fingerprints };
         if let Some(mut snapshot) = source.snapshot()? {
+            let mut is_of_container = true;
             while let Some((_, message)) = snapshot.next()? {
-                pass.call_all(|worker| worker.on_snapshot(message))?;
+                let message = source.adapt_snapshot(message, &mut is_of_container);
+                pass.call_all(|it| message.iter().try_for_each(|bytes| it.on_snapshot(bytes)))?;
             }
         }
         pass.call_all(Worker::start)?;
@@ -93,6 +100,9 @@ impl<'a> Pass<'a> {
         let (before, mut length) = (self.count, 0);
         while self.count < count_max.min(before + BATCH_EVENTS) && length < BATCH_LENGTH {
             let Some((position, message)) = self.log.next()? else { break };
+            if self.ignores_fingerprints && Fingerprint::decode(message).is_ok() {
+                continue;
+            }
             for (worker, build) in self.workers.iter_mut().zip(self.builds) {
                 worker.on_log(message, position).map_err(|error| format!("{build}: {error}"))?;
             }
@@ -118,6 +128,16 @@ impl<'a> Pass<'a> {
 
     pub(super) fn state(&mut self, index: usize) -> Result<StateText, Failure> {
         self.call(index, Worker::state)
+    }
+
+    /// Those of the first build.
+    pub(super) fn rules(&mut self) -> Result<RulesState, Failure> {
+        self.call(0, Worker::rules)
+    }
+
+    /// Why the first build refuses the switch to its newest rules.
+    pub(super) fn rehearse(&mut self) -> Result<Option<String>, Failure> {
+        self.call(0, Worker::rehearse)
     }
 
     fn call<T>(

@@ -1,5 +1,6 @@
 //! [`Source`]: the recordings that a replay reads, and the part of the log that it covers.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
@@ -17,10 +18,13 @@ use coracle::consensus::SnapshotEntry;
 use coracle::replay::ReplayStart;
 use coracle::runtime::files::Files;
 use coracle::wire::archive::catalog::RecordingState;
+use coracle::wire::cluster::fingerprint::SnapshotFingerprint;
 use coracle::wire::cluster::log::Log;
+use coracle::wire::cluster::query::encode_into;
 use coracle::wire::cluster::rules::Signal;
-use coracle::wire::cluster::snapshot::SnapshotRecord;
+use coracle::wire::cluster::snapshot::{SnapshotMark, SnapshotMarker, SnapshotRecord};
 use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
+use coracle::wire::message::Message as _;
 
 use super::Arguments;
 use crate::Failure;
@@ -70,6 +74,9 @@ pub(super) struct Source {
     snapshot: Option<Recording>,
     pub(super) start: ReplayStart,
     pub(super) skipped: BTreeSet<i64>,
+    pub(super) ignores_fingerprints: bool,
+    /// Whether the snapshot counts as that of a shutdown.
+    assumes_shutdown: bool,
 }
 
 impl Source {
@@ -114,7 +121,16 @@ impl Source {
         start.term_length = log.term_buffer_length;
         let snapshot = snapshot.map(|(_, recording)| recording);
         let skipped = read_skips(&ReadOnlyFiles, &cluster)?;
-        let mut source = Self { store, log, range: from..to, snapshot, start, skipped };
+        let mut source = Self {
+            store,
+            log,
+            range: from..to,
+            snapshot,
+            start,
+            skipped,
+            ignores_fingerprints: arguments.ignore_fingerprints || arguments.outputs_only,
+            assumes_shutdown: arguments.switch,
+        };
         source.skipped.extend(source.confirmed_skips(from..end));
         source.start.app_version = source.app_version()?;
         Ok(source)
@@ -151,6 +167,27 @@ impl Source {
     pub(super) fn snapshot(&self) -> Result<Option<Messages<'_>>, Failure> {
         let read = |it: &Recording| self.messages("snapshot", it, it.start_position..i64::MAX);
         self.snapshot.as_ref().map(read).transpose()
+    }
+
+    /// What the builds get in place of a message of the snapshot. `is_of_container` is true up to
+    /// the end marker, after which the bytes are the service's own.
+    pub(super) fn adapt_snapshot<'m>(
+        &self,
+        message: &'m [u8],
+        is_of_container: &mut bool,
+    ) -> Option<Cow<'m, [u8]>> {
+        if let Ok(marker) = SnapshotMarker::decode(message) {
+            *is_of_container &= marker.mark != SnapshotMark::End;
+        }
+        match SnapshotFingerprint::decode(message).ok().filter(|_| *is_of_container) {
+            Some(_) if self.ignores_fingerprints => None,
+            Some(record) if self.assumes_shutdown => {
+                let mut bytes = Vec::new();
+                encode_into(&SnapshotFingerprint { is_of_shutdown: true, ..record }, &mut bytes);
+                Some(bytes.into())
+            }
+            _ => Some(message.into()),
+        }
     }
 
     pub(super) fn log(&self) -> Result<Messages<'_>, Failure> {

@@ -7,7 +7,7 @@ use wire::position::Position;
 
 use crate::features::fingerprints::{Refusal, Request};
 use crate::features::retention::counters::{FOLLOWER_RESULT, FOLLOWER_TOGGLE, TOGGLE_REQUESTED};
-use crate::features::rules::SwitchError;
+use crate::features::rules::{LimitError, SwitchError};
 use crate::features::{Member, fingerprints, rules, transfer};
 
 pub(super) type Answer = (Outcome, String);
@@ -38,6 +38,45 @@ fn begin_fingerprint_request(member: &mut Member, command: Command) -> Result<()
         (None, _) => Err((Outcome::Refused, Refusal::NoStateHash.to_string())),
         _ => Err(answer(Outcome::Refused, "another request is under way")),
     }
+}
+
+fn limits_overview(Member { counters, .. }: &Member) -> Answer {
+    (Outcome::Done, rules::limits_overview(counters.values(rules::LIMITS)))
+}
+
+/// Passes a request for rules or limits on to their feature. The error is as for `begin`.
+fn begin_typed(member: &mut Member, command: Command, argument: i32) -> Result<(), Answer> {
+    let refuse = |text| Err(answer(Outcome::Refused, text));
+    let (control, request) = match command.packed_limit(argument) {
+        _ if member.services.rules().is_none() => {
+            return refuse("the leader runs no typed service");
+        }
+        Some(0) => return Err(limits_overview(member)),
+        Some(packed) => (rules::LIMIT_CONTROL, packed),
+        None if argument <= 0 => return Err(rules_overview(member)),
+        None => (rules::CONTROL, argument.into()),
+    };
+    if member.counters.get(control) > 0 {
+        return refuse("the leader is busy with another request: try again later");
+    }
+    member.counters.set(control, request);
+    Ok(())
+}
+
+/// `None` while the request of `begin_typed` is under way.
+fn poll_typed(member: &Member, command: Command) -> Option<Answer> {
+    let result = if command == Command::Rules {
+        let result = SwitchError::result_of(member.counters.get(rules::CONTROL))?;
+        result.map(|()| rules_overview(member)).map_err(|error| rules::explain(member, error))
+    } else {
+        let result = LimitError::result_of(member.counters.get(rules::LIMIT_CONTROL))?;
+        result.map(|()| limits_overview(member)).map_err(|error| error.to_string())
+    };
+    Some(result.unwrap_or_else(|text| (Outcome::Failed, text)))
+}
+
+fn is_for_typed(command: Command) -> bool {
+    command == Command::Rules || command.packed_limit(0).is_some()
 }
 
 impl Execution {
@@ -80,12 +119,8 @@ impl Execution {
                 member.counters.set(transfer::CONTROL, request.unwrap_or_default());
                 return Ok(this);
             }
-            Command::Rules if !is_typed => return refuse("the leader runs no typed service"),
-            Command::Rules if argument <= 0 => return Err(rules_overview(member)),
-            Command::Rules if member.counters.get(rules::CONTROL) > 0 => return refuse(busy),
-            Command::Rules => {
-                member.counters.set(rules::CONTROL, argument.into());
-                return Ok(this);
+            _ if is_for_typed(command) => {
+                return begin_typed(member, command, argument).map(|()| this);
             }
             _ if Request::of_command_code(command.code()).is_some() => {
                 return begin_fingerprint_request(member, command).map(|()| this);
@@ -145,10 +180,7 @@ impl Execution {
                     Err(error) => failed(&format!("leadership is not transferred: {error}")),
                 }
             }
-            Command::Rules => match SwitchError::result_of(member.counters.get(rules::CONTROL))? {
-                Ok(()) => Some(rules_overview(member)),
-                Err(error) => failed(&error.to_string()),
-            },
+            command if is_for_typed(command) => poll_typed(member, command),
             _ if Request::of_command_code(self.command.code()).is_some() => {
                 match Refusal::result_of(member.counters.get(fingerprints::CONTROL))? {
                     Ok(()) => done(&Request::of_command_code(self.command.code())?.result()),

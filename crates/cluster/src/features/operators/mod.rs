@@ -8,11 +8,13 @@ use runtime::identity::Role;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::operator::{Command, OperatorRequest, OperatorResponse, Outcome, STREAM};
 use wire::cluster::query::encode_into;
+use wire::cluster::rules::Limit;
 use wire::message::Message as _;
 use wire::uri::key;
 
 pub use desk::OperatorDesk;
 
+use crate::features::rules::setting_text;
 use crate::features::{Feature, Member, Rows};
 use crate::member::SHORT_TICK_INTERVAL;
 use crate::options::channels;
@@ -219,7 +221,13 @@ impl Connection {
             (Command::TransferLeadership, id @ 0..) => format!("transfer-leadership --to {id}"),
             (Command::TransferLeadership, _) => "transfer-leadership".to_string(),
             (Command::Rules, rules @ 1..) => format!("rules --switch {rules}"),
-            (command, _) => format!("{command:?}").to_lowercase(),
+            (command, rest) => match command.packed_limit(rest).map(Limit::unpack) {
+                Some(Some((limit, value))) => {
+                    format!("limits --set {}", setting_text(limit, value))
+                }
+                Some(None) => "limits".to_string(),
+                None => format!("{command:?}").to_lowercase(),
+            },
         };
         if let Some(desk) = &member.config.operator_desk {
             desk.log(format!("{}: {command}: {result}", self.operator));

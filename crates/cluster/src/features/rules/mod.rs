@@ -1,18 +1,24 @@
 //! Tells the members which rules the typed service of each has, and what it has skipped. Puts a
-//! switch of the rules into the log (docs/internals/typed.md).
+//! switch of the rules and the limits of the service into the log (docs/internals/typed.md).
 
+mod limits;
 mod request;
+mod switch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::{CorrelationId, Input, PeerMessage, ServiceInput};
 use runtime::{Halt, Nanos, Now, Work};
-use wire::cluster::rules::{RulesReport, SKIPPED_MAX, Signal};
+use wire::cluster::rules::{Limit, ReleaseReport, RulesReport, SKIPPED_MAX, Signal};
 use wire::message::Message as _;
 
+pub(crate) use limits::setting_text;
+pub use limits::{LimitError, limits_overview, parse_limit};
 pub use request::{SwitchError, overview};
 
+use crate::features::retention::counters::{FOLLOWER_TOGGLE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED};
 use crate::features::{Feature, Member, Route, Rows};
+use switch::{Attempt, Switch};
 
 wire::counters! {
     pub const COUNTERS;
@@ -24,25 +30,51 @@ wire::counters! {
     NEWEST = 874, "Cluster newest rules";
     /// The rules to which an operator asks to switch. Then 0, or negative after a refusal.
     CONTROL = 875, "Cluster rules control";
+    /// For each limit of a typed service, the value in force on this member.
+    LIMITS = 878, "Cluster service limit";
+    /// The limit and the value that an operator asks for. Then 0, or negative after a refusal.
+    LIMIT_CONTROL = 879, "Cluster service limit control";
 }
 
 const SEND_INTERVAL: Nanos = Nanos::from_millis(200);
 /// After this time without a report, a member may have another program.
 const REPORT_LIFETIME: Nanos = Nanos::from_secs(1);
+/// Time until the leader first asks for a snapshot that its service needs, and until it asks again.
+const SNAPSHOT_DELAYS: (Nanos, Nanos) = (Nanos::from_secs(1), Nanos::from_secs(30));
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}: {1}")]
+struct Refusal(SwitchError, String);
 
 #[derive(Default)]
 pub(crate) struct Rules {
     /// By member id: its newest rules, and when it reported them.
     heard: BTreeMap<i32, (i32, Nanos)>,
+    /// By member id, with the time of the report.
+    attempts: BTreeMap<i32, (Attempt, Nanos)>,
     next_send: Nanos,
-    /// The timer of the last switch, and the number of elections at that time.
-    proposed: Option<(CorrelationId, u64)>,
-    is_switching: bool,
+    /// The position of the attempt that the others were told last.
+    sent_attempt: i64,
+    term: Term,
     wrong_skip: Option<String>,
 }
 
+/// What this member does as the leader. An election ends all of it.
+#[derive(Default)]
+struct Term {
+    elections: u64,
+    /// The timers of the signals that it has proposed.
+    proposed: BTreeSet<CorrelationId>,
+    switch: Option<Switch>,
+    is_setting_limit: bool,
+    /// For which rules it has last proposed its constants, and when.
+    constants: Option<(i32, Nanos)>,
+    next_snapshot: Option<Nanos>,
+}
+
 impl Feature for Rules {
-    const MESSAGES: &[Route] = &[Route::of::<RulesReport<'_>>("member_id")];
+    const MESSAGES: &[Route] =
+        &[Route::of::<RulesReport<'_>>("member_id"), Route::of::<ReleaseReport<'_>>("member_id")];
     const COUNTERS: Rows = COUNTERS;
 
     /// A member that starts has to learn what to skip before it gets the log.
@@ -53,6 +85,10 @@ impl Feature for Rules {
     }
 
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
+        if let Ok(report) = ReleaseReport::decode(bytes) {
+            self.attempts.insert(report.member_id, (Attempt::of(&report), now.mono));
+            return;
+        }
         let (Ok(theirs), Some(own)) = (RulesReport::decode(bytes), member.services.rules()) else {
             return;
         };
@@ -73,31 +109,37 @@ impl Feature for Rules {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         let Some(own) = member.services.rules() else { return Ok(Work::NONE) };
         self.wrong_skip.take().map_or(Ok(()), |cause| Err(Halt::Failed(cause)))?;
-        let (cluster_id, member_id) = (member.settings.cluster_id, member.settings.own.id.0);
         let rules = own.rules;
         member.counters.set(RULES, rules.into());
-        if now.mono >= self.next_send {
-            self.next_send = now.mono + SEND_INTERVAL;
-            self.heard.insert(member_id, (own.newest_rules, now.mono));
-            let report = RulesReport { member_id, cluster_id, ..own };
-            member.peers.send_to_all(|buffer| report.encode(buffer));
+        let attempt = member.services.release().map_or(0, |it| it.attempt_position);
+        let is_due = now.mono >= self.next_send || attempt != self.sent_attempt;
+        if is_due {
+            (self.next_send, self.sent_attempt) = (now.mono + SEND_INTERVAL, attempt);
+            self.send(member, now.mono);
             self.show(member, now.mono);
         }
-        // Otherwise the switch could take place when this member leads again, unchecked.
-        let elections = member.core.status().counters().elections;
-        let is_leading = member.core.status().is_leading();
-        if let Some((correlation_id, _)) =
-            self.proposed.filter(|it| !is_leading || it.1 != elections)
-        {
-            member.core.handle(now, Input::Service(ServiceInput::CancelTimer { correlation_id }));
-            if std::mem::take(&mut self.is_switching) {
-                member.counters.set(CONTROL, SwitchError::NotLeader.code());
-            }
+        let status = member.core.status();
+        let (elections, is_leading) = (status.counters().elections, status.is_leading());
+        if !is_leading || self.term.elections != elections {
+            std::mem::replace(&mut self.term, Term { elections, ..Term::default() })
+                .end(member, now);
+        }
+        if is_leading {
+            self.term.propose_constants(member, rules, now);
+        }
+        if is_leading && is_due {
+            self.term.ask_for_snapshot(member, now.mono);
         }
         if let wanted @ 1.. = member.counters.get(CONTROL) {
             let result = self.switch(member, (rules.into(), wanted), now);
-            self.is_switching = result == Ok(wanted);
+            self.term.switch.take_if(|_| result != Ok(wanted));
             member.counters.set(CONTROL, result.unwrap_or_else(SwitchError::code));
+        }
+        if let wanted @ 1.. = member.counters.get(LIMIT_CONTROL) {
+            let result = self.term.set_limit(member, wanted, now);
+            self.term.is_setting_limit &= result == Ok(wanted);
+            show_limits(member);
+            member.counters.set(LIMIT_CONTROL, result.unwrap_or_else(|it| it as i64));
         }
         Ok(Work::NONE.due(self.next_send))
     }
@@ -108,7 +150,24 @@ impl Rules {
         self.heard.get(&id).filter(|it| now - it.1 < REPORT_LIFETIME).map_or(0, |it| it.0.into())
     }
 
-    fn show(&self, Member { settings, counters, .. }: &mut Member, now: Nanos) {
+    /// The attempt goes first, so that the leader never takes this member for one without them.
+    fn send(&mut self, Member { services, peers, settings, .. }: &mut Member, now: Nanos) {
+        let (cluster_id, member_id) = (settings.cluster_id, settings.own.id.0);
+        if let Some(own) = services.release() {
+            self.attempts.insert(member_id, (Attempt::of(&own), now));
+            let report = ReleaseReport { member_id, cluster_id, limits: &[], ..own };
+            peers.send_to_all(|buffer| report.encode(buffer));
+        }
+        if let Some(own) = services.rules() {
+            self.heard.insert(member_id, (own.newest_rules, now));
+            let report = RulesReport { member_id, cluster_id, ..own };
+            peers.send_to_all(|buffer| report.encode(buffer));
+        }
+    }
+
+    fn show(&self, member: &mut Member, now: Nanos) {
+        show_limits(member);
+        let Member { settings, counters, .. } = member;
         let all = settings.members.iter().map(|it| (it.id.0, self.newest_of(it.id.0, now)));
         for (id, newest) in all.clone() {
             counters.set_detailed(NEWEST, Some(id), || format!(" memberId={id}"), newest);
@@ -128,26 +187,144 @@ impl Rules {
     ) -> Result<i64, SwitchError> {
         match () {
             () if wanted == rules => return Ok(0),
-            () if self.is_switching => return Ok(wanted),
+            () if self.term.switch.is_some() => {}
             () if wanted < rules => return Err(SwitchError::Backwards),
             () if !member.core.status().is_leading() => return Err(SwitchError::NotLeader),
             () if !member.is_steady() || rules == 0 => return Err(SwitchError::Busy),
             () => {}
         }
-        for id in member.settings.members.iter().map(|it| it.id.0) {
+        let (own_id, position) = (member.settings.own.id.0, member.core.status().log_position().0);
+        let mut ids: Vec<_> = member.settings.members.iter().map(|it| it.id.0).collect();
+        for &id in ids.iter().filter(|_| self.term.switch.is_none_or(Switch::is_rehearsing)) {
             match self.newest_of(id, now.mono) {
                 0 => return Err(SwitchError::Unheard(id)),
                 newest if newest < wanted => return Err(SwitchError::Lacking(id)),
                 _ => {}
             }
         }
-        let (status, correlation_id) =
-            (member.core.status(), CorrelationId(Signal::Switch(wanted as u32).id()));
-        self.proposed = Some((correlation_id, status.counters().elections));
-        let asked_at = Some(status.log_position());
+        let Some(switch) = &mut self.term.switch else {
+            let switch = Switch::new(wanted as u32, member.services.release().is_some(), position);
+            self.term.switch = Some(switch);
+            self.term.propose(member, switch.signal(), now);
+            return Ok(wanted);
+        };
+        ids.sort_by_key(|id| *id != own_id);
+        // A member with an earlier Coracle reports no attempts.
+        let attempt_of = |id| {
+            let (attempt, time) = self.attempts.get(&id)?;
+            (now.mono - *time < REPORT_LIFETIME + REPORT_LIFETIME).then_some((id, attempt))
+        };
+        let attempts: Vec<_> = ids.into_iter().filter_map(attempt_of).collect();
+        let result = switch.step(&attempts, position, now.mono);
+        if let Err(error @ SwitchError::Refused(id)) = result {
+            let cause = attempt_of(id).map(|it| it.1.refusal.clone());
+            member.errors.report(Refusal(error, cause.unwrap_or_default()));
+        }
+        let signal = switch.signal();
+        if result? {
+            self.term.propose(member, signal, now);
+        }
+        Ok(wanted)
+    }
+}
+
+impl Term {
+    fn propose(&mut self, member: &mut Member, signal: Signal, now: Now) {
+        let correlation_id = CorrelationId(signal.id());
+        self.proposed.insert(correlation_id);
+        let asked_at = Some(member.core.status().log_position());
         let timer = ServiceInput::ScheduleTimer { correlation_id, deadline: 0, asked_at };
         member.core.handle(now, Input::Service(timer));
+    }
+
+    /// Otherwise a signal could be logged when this member leads again, unchecked.
+    fn end(self, member: &mut Member, now: Now) {
+        for correlation_id in self.proposed {
+            member.core.handle(now, Input::Service(ServiceInput::CancelTimer { correlation_id }));
+        }
+        if self.switch.is_some() {
+            member.counters.set(CONTROL, SwitchError::NotLeader.code());
+        }
+        if self.is_setting_limit {
+            member.counters.set(LIMIT_CONTROL, LimitError::NotLeader as i64);
+        }
+    }
+
+    /// In a new cluster this does not wait for the format, so that the limits precede any command.
+    /// A constant that is logged twice changes nothing.
+    fn propose_constants(&mut self, member: &mut Member, rules: i32, now: Now) {
+        let Some(own) = member.services.release().filter(|it| it.format >= 4 || rules == 0) else {
+            return;
+        };
+        if self.constants.is_some_and(|it| it.0 == rules && now.mono - it.1 < REPORT_LIFETIME) {
+            return;
+        }
+        let changed = own.limit_states().filter(|(_, it)| it.logged_constant != Some(it.constant));
+        for (limit, state) in changed.collect::<Vec<_>>() {
+            self.constants = Some((rules, now.mono));
+            self.propose(member, Signal::Constant(limit, state.constant), now);
+        }
+    }
+
+    /// Returns what is still wanted.
+    fn set_limit(&mut self, member: &mut Member, wanted: i64, now: Now) -> Result<i64, LimitError> {
+        let (limit, value) = Limit::unpack(wanted).ok_or(LimitError::Invalid)?;
+        let own = member.services.release().filter(|it| it.format >= 4);
+        let state = own.and_then(|it| it.limit_states().find(|it| it.0 == limit));
+        let (_, state) = state.ok_or(LimitError::NotActivated)?;
+        match () {
+            () if !limits::is_allowed(limit, value) => return Err(LimitError::Invalid),
+            () if !member.core.status().is_leading() => return Err(LimitError::NotLeader),
+            () if !self.is_setting_limit && !member.is_steady() => return Err(LimitError::Busy),
+            // The constant of this program is on its way, and would replace the value.
+            () if state.logged_constant != Some(state.constant) => {}
+            () if state.value == value => return Ok(0),
+            () if self.is_setting_limit => {}
+            () => {
+                self.is_setting_limit = true;
+                self.propose(member, Signal::SetLimit(limit, value), now);
+            }
+        }
         Ok(wanted)
+    }
+
+    /// After a conversion or a refused switch, so that no later start has to pass that position.
+    fn ask_for_snapshot(&mut self, member: &mut Member, now: Nanos) {
+        let gap = member.services.release().map_or(0, |it| it.gap_position);
+        if gap == 0
+            || member.persister.recording_log().snapshots().iter().any(|it| it.position.0 > gap)
+        {
+            return;
+        }
+        let due = *self.next_snapshot.get_or_insert(now + SNAPSHOT_DELAYS.0);
+        if now >= due && member.counters.get(FOLLOWER_TOGGLE) == TOGGLE_NEUTRAL {
+            member.counters.set(FOLLOWER_TOGGLE, TOGGLE_REQUESTED);
+            self.next_snapshot = Some(now + SNAPSHOT_DELAYS.1);
+        }
+    }
+}
+
+fn show_limits(Member { services, counters, .. }: &mut Member) {
+    let Some(own) = services.release() else { return };
+    for (limit, state) in own.limit_states() {
+        let label = || format!(" {}", limit.name());
+        counters.set_detailed(LIMITS, Some(limit as i32), label, state.value.cast_signed());
+    }
+    if counters.values(LIMIT_CONTROL).next().is_none() {
+        counters.set(LIMIT_CONTROL, 0);
+    }
+}
+
+/// The text of an error for an operator on another host.
+pub(crate) fn explain(member: &Member, error: SwitchError) -> String {
+    match (error, member.services.release()) {
+        (SwitchError::Refused(id), Some(own)) if id == member.settings.own.id.0 => {
+            Refusal(error, Attempt::of(&own).refusal).to_string()
+        }
+        (SwitchError::Refused(_), _) => {
+            format!("{error}: `coracle errors` on the leader's host prints the reason")
+        }
+        _ => error.to_string(),
     }
 }
 

@@ -7,7 +7,7 @@
 pub enum SwitchError {
     #[error("this member does not lead, or no longer: repeat the request on the leader's host")]
     NotLeader,
-    #[error("later rules are in force, and there is no way back")]
+    #[error("later rules are in force, and a switch has no way back: go back with a pause")]
     Backwards,
     #[error("the cluster is suspended, or busy with a snapshot: try again later")]
     Busy,
@@ -15,6 +15,10 @@ pub enum SwitchError {
     Unheard(i32),
     #[error("the program of member {0} lacks these rules: upgrade it first")]
     Lacking(i32),
+    #[error("the migration has failed on member {0}, and the rules in force go on")]
+    Refused(i32),
+    #[error("member {0} has not rehearsed the migration: try again when it has caught up")]
+    Unrehearsed(i32),
 }
 
 impl SwitchError {
@@ -25,6 +29,8 @@ impl SwitchError {
             Self::Busy => (3, 0),
             Self::Unheard(member) => (4, member),
             Self::Lacking(member) => (5, member),
+            Self::Refused(member) => (6, member),
+            Self::Unrehearsed(member) => (7, member),
         };
         -((member as i64) << 8 | kind)
     }
@@ -33,11 +39,10 @@ impl SwitchError {
     #[must_use]
     pub fn result_of(code: i64) -> Option<Result<(), Self>> {
         let id = (code.wrapping_neg() >> 8) as i32;
-        let all =
-            [Self::NotLeader, Self::Backwards, Self::Busy, Self::Unheard(id), Self::Lacking(id)];
-        (code == 0)
-            .then_some(Ok(()))
-            .or_else(|| all.into_iter().find(|it| it.code() == code).map(Err))
+        let of_member = [Self::Unheard, Self::Lacking, Self::Refused, Self::Unrehearsed];
+        let all = [Self::NotLeader, Self::Backwards, Self::Busy];
+        let mut all = all.into_iter().chain(of_member.map(|error| error(id)));
+        (code == 0).then_some(Ok(())).or_else(|| all.find(|it| it.code() == code).map(Err))
     }
 }
 

@@ -1,0 +1,119 @@
+//! What an operator may ask of the limits of a typed service, and is told about them.
+
+use runtime::Nanos;
+use runtime::config::{Interval, Setting};
+use wire::cluster::rules::Limit;
+
+/// Why a limit was not changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The messages explain the variants.
+pub enum LimitError {
+    #[error("this member does not lead, or no longer: repeat the request on the leader's host")]
+    NotLeader = -1,
+    #[error("the cluster is suspended, or busy with a snapshot: try again later")]
+    Busy = -2,
+    #[error("limits are in the log only from format 4 on: run `coracle activate` first")]
+    NotActivated = -3,
+    #[error("this member knows no such limit, or does not allow the value")]
+    Invalid = -4,
+}
+
+impl LimitError {
+    /// Reads the counter [`LIMIT_CONTROL`](super::LIMIT_CONTROL); `None` while the request is under
+    /// way.
+    #[must_use]
+    pub fn result_of(code: i64) -> Option<Result<(), Self>> {
+        let all = [Self::NotLeader, Self::Busy, Self::NotActivated];
+        let error = all.into_iter().find(|it| *it as i64 == code).unwrap_or(Self::Invalid);
+        (code <= 0).then_some(if code == 0 { Ok(()) } else { Err(error) })
+    }
+}
+
+/// Reads `NAME=VALUE`.
+///
+/// # Errors
+/// The name is unknown, or the value is invalid.
+pub fn parse_limit(text: &str) -> Result<(Limit, u64), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as key_bytes=1g")?;
+    let limit = Limit::ALL.into_iter().find(|it| it.name() == name).ok_or_else(|| {
+        format!("{name} is not one of {}", Limit::ALL.map(Limit::name).join(", "))
+    })?;
+    let value = match limit {
+        Limit::KeyTime => Interval::parse(value).ok().map(|it| it.0.as_millis().cast_unsigned()),
+        _ => <u64 as Setting>::parse(value).ok(),
+    };
+    let (least, most) = range_of(limit);
+    let value = value.filter(|it| is_allowed(limit, *it)).ok_or_else(|| {
+        format!("{name} must be from {} to {}", show(limit, least), show(limit, most))
+    })?;
+    Ok((limit, value))
+}
+
+/// The output of `coracle limits`. `values` has the number and the value of each limit.
+pub fn limits_overview(values: impl IntoIterator<Item = (i32, i64)>) -> String {
+    let line = |(number, value): (i32, i64)| {
+        let limit = *Limit::ALL.get(usize::try_from(number).ok()?)?;
+        Some(setting_text(limit, value.cast_unsigned()))
+    };
+    values.into_iter().filter_map(line).collect::<Vec<_>>().join("\n")
+}
+
+pub(crate) fn setting_text(limit: Limit, value: u64) -> String {
+    format!("{}={}", limit.name(), show(limit, value))
+}
+
+pub(super) fn is_allowed(limit: Limit, value: u64) -> bool {
+    let (least, most) = range_of(limit);
+    (least..=most).contains(&value)
+}
+
+const fn range_of(limit: Limit) -> (u64, u64) {
+    match limit {
+        Limit::KeyTime => (1_000, 3_650 * 86_400_000),
+        Limit::ReportRecipients => (1, 1 << 24),
+        Limit::ReportWindowBytes => (1 << 10, 1 << 30),
+        _ => (1 << 10, 1 << 40),
+    }
+}
+
+fn show(limit: Limit, value: u64) -> String {
+    let units = [("g", 30), ("m", 20), ("k", 10)];
+    let unit = units.into_iter().find(|it| value > 0 && value.trailing_zeros() >= it.1);
+    match (limit, unit) {
+        (Limit::KeyTime, _) => match value.cast_signed().checked_mul(1_000_000) {
+            Some(nanos) => Interval(Nanos(nanos)).show(),
+            None => format!("{value}ms"),
+        },
+        (Limit::ReportRecipients, _) | (_, None) => value.to_string(),
+        (_, Some((unit, shift))) => format!("{}{unit}", value >> shift),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_is_shown_as_it_is_given() {
+        for text in ["key_bytes=1g", "key_bytes=5000", "key_time=10m", "reports.recipients=2048"] {
+            let (limit, value) = parse_limit(text).unwrap();
+            assert_eq!(limits_overview([(limit as i32, value.cast_signed()), (9, 1)]), text);
+        }
+    }
+
+    #[test]
+    fn nonsense_is_refused_with_the_rule() {
+        for (text, rule) in [
+            ("key_bytes", "NAME=VALUE"),
+            ("keys=1g", "not one of key_bytes, key_time"),
+            ("key_bytes=0", "from 1k to 1024g"),
+            ("key_bytes=-1", "from 1k to 1024g"),
+            ("key_bytes=99999999999999999999", "from 1k to 1024g"),
+            ("key_time=3600", "from 1s to 3650d"),
+            ("reports.recipients=", "from 1 to 16777216"),
+        ] {
+            assert!(parse_limit(text).unwrap_err().contains(rule), "{text}");
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! [`Switch`]: decides the steps of a switch on the leader. Does no I/O.
+//!
+//! ```text
+//! Rehearsing --all members have succeeded--> Switching
+//! ```
+//!
+//! A rehearsal changes no state, so after a refusal any program can replay the log: the earlier
+//! one, and one with a corrected migration.
+
+use runtime::Nanos;
+use wire::cluster::rules::{ReleaseReport, Signal};
+
+use super::SwitchError;
+
+/// How long after the leader's rehearsal those of the others may end.
+const FOLLOWER_TIMEOUT: Nanos = Nanos::from_secs(60);
+
+/// The last rehearsal or switch of a member's service.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Attempt {
+    /// How far the service has read the log.
+    log_position: i64,
+    position: i64,
+    rules: u32,
+    /// Empty after a success.
+    pub(super) refusal: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Switch {
+    rules: u32,
+    /// The end of the log when the signal of this phase was proposed.
+    after: i64,
+    is_rehearsing: bool,
+    /// Set when the leader's rehearsal has succeeded.
+    deadline: Option<Nanos>,
+}
+
+impl Attempt {
+    pub(super) fn of(report: &ReleaseReport<'_>) -> Self {
+        Self {
+            log_position: report.log_position,
+            position: report.attempt_position,
+            rules: report.attempt_rules.cast_unsigned(),
+            refusal: String::from_utf8_lossy(report.refusal).into_owned(),
+        }
+    }
+}
+
+impl Switch {
+    pub(super) const fn new(rules: u32, is_rehearsing: bool, after: i64) -> Self {
+        Self { rules, after, is_rehearsing, deadline: None }
+    }
+
+    pub(super) const fn is_rehearsing(self) -> bool {
+        self.is_rehearsing
+    }
+
+    /// What the leader logs in this phase.
+    pub(super) const fn signal(self) -> Signal {
+        if self.is_rehearsing { Signal::Rehearse(self.rules) } else { Signal::Switch(self.rules) }
+    }
+
+    /// Returns whether a phase begins. `attempts` has the members that rehearse, the leader first.
+    pub(super) fn step(
+        &mut self,
+        attempts: &[(i32, &Attempt)],
+        log_position: i64,
+        now: Nanos,
+    ) -> Result<bool, SwitchError> {
+        let is_current = |it: &Attempt| it.position > self.after && it.rules == self.rules;
+        let Some((_, own)) = attempts.first().filter(|it| is_current(it.1)) else {
+            return Ok(false);
+        };
+        let is_same = |it: &Attempt| it.position == own.position;
+        if let Some((id, _)) = attempts.iter().find(|it| is_same(it.1) && !it.1.refusal.is_empty())
+        {
+            return Err(SwitchError::Refused(*id));
+        }
+        if !self.is_rehearsing {
+            return Ok(false);
+        }
+        let deadline = *self.deadline.get_or_insert(now + FOLLOWER_TIMEOUT);
+        *self = match attempts.iter().find(|it| !is_same(it.1)) {
+            None => Self::new(self.rules, false, log_position),
+            Some((id, _)) if now >= deadline => return Err(SwitchError::Unrehearsed(*id)),
+            // It has started from a snapshot that follows the rehearsal.
+            Some((_, it)) if it.log_position >= own.position => {
+                Self { after: log_position, ..*self }
+            }
+            Some(_) => return Ok(false),
+        };
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn attempt(log_position: i64, position: i64, refusal: &str) -> Attempt {
+        Attempt { log_position, position, rules: 2, refusal: refusal.to_string() }
+    }
+
+    fn step(switch: &mut Switch, all: [&Attempt; 2], seconds: i64) -> Result<bool, SwitchError> {
+        switch.step(&[(0, all[0]), (1, all[1])], 256, Nanos::from_secs(seconds))
+    }
+
+    #[test]
+    fn the_switch_follows_only_a_rehearsal_by_all_members() {
+        let (earlier, done) = (attempt(64, 64, "an earlier refusal"), attempt(192, 192, ""));
+        let mut switch = Switch::new(2, true, 128);
+        assert_eq!(step(&mut switch, [&earlier, &earlier], 0), Ok(false));
+        assert_eq!(step(&mut switch, [&done, &earlier], 0), Ok(false));
+        assert_eq!(
+            step(&mut switch.clone(), [&done, &earlier], 60),
+            Err(SwitchError::Unrehearsed(1))
+        );
+        assert_eq!(step(&mut switch, [&done, &done], 1), Ok(true));
+        assert_eq!(switch.signal(), Signal::Switch(2));
+        assert_eq!(step(&mut switch, [&done, &done], 2), Ok(false));
+        assert_eq!(
+            step(&mut switch, [&attempt(320, 320, "late"), &done], 2),
+            Err(SwitchError::Refused(0))
+        );
+    }
+
+    #[test]
+    fn one_member_refuses_for_all() {
+        let all = [&attempt(192, 192, ""), &attempt(192, 192, "lost")];
+        assert_eq!(step(&mut Switch::new(2, true, 128), all, 0), Err(SwitchError::Refused(1)));
+    }
+
+    #[test]
+    fn the_rehearsal_is_repeated_for_a_member_that_has_started_after_it() {
+        let (mut switch, all) =
+            (Switch::new(2, true, 128), [&attempt(192, 192, ""), &attempt(224, 0, "")]);
+        assert_eq!(step(&mut switch, all, 0), Ok(true));
+        assert_eq!(switch.signal(), Signal::Rehearse(2));
+        assert_eq!(step(&mut switch, all, 0), Ok(false));
+    }
+}

@@ -1,0 +1,100 @@
+//! [`Conversion`]: reads records into fields of other types, and lists what gets lost.
+
+use super::rules::Rules;
+use super::snapshot::EMPTY_TABLE;
+use crate::{Stored, Unfit};
+
+/// A conversion ends when this many paths are lost that the program has not named.
+const LOSSES_MAX: usize = 32;
+/// An empty table, list or map, and `None`, in MessagePack.
+const EMPTY_RECORDS: [&[u8]; 4] = [EMPTY_TABLE, b"\x90", b"\x80", b"\xc0"];
+
+/// Goes on after a loss, so that one refusal names all of them.
+pub(super) struct Conversion {
+    /// What may be lost.
+    named: Vec<&'static str>,
+    /// The paths of other values that are lost, each with the first cause.
+    losses: Vec<(String, String)>,
+    /// A state on which each record is tried first. Without it, the result is incomplete after a
+    /// loss.
+    scratch: Option<Box<dyn Rules>>,
+}
+
+/// The part of `path` below `field`, which is empty for the field itself.
+pub(crate) fn path_in<'a>(field: &str, path: &'a str) -> Option<&'a str> {
+    path.strip_prefix(field)
+        .and_then(|it| if it.is_empty() { Some(it) } else { it.strip_prefix('.') })
+}
+
+impl Conversion {
+    pub(super) fn new(named: &[&'static str], scratch: Option<Box<dyn Rules>>) -> Self {
+        Self { named: named.to_vec(), losses: Vec::new(), scratch }
+    }
+
+    /// Reads a record of the field `name`. `target` is `None` if the new state lacks that field.
+    pub(super) fn read(
+        &mut self,
+        name: &str,
+        target: Option<&mut dyn Stored>,
+        record: &[u8],
+        mut is_first: bool,
+    ) -> Result<(), String> {
+        if let Some(mut scratch) = self.scratch.take() {
+            self.read(name, scratch.field_mut(name), record, true)?;
+            self.read(name, target, record, is_first)?;
+            self.scratch = Some(scratch);
+            return Ok(());
+        }
+        let Some(target) = target else {
+            if !EMPTY_RECORDS.contains(&record) && !self.paths_in(name).contains(&"") {
+                self.losses.push((name.to_string(), format!("{name}: no such field")));
+            }
+            return Ok(());
+        };
+        loop {
+            let paths = self.paths_in(name);
+            let Err(Unfit { path, text, .. }) = target.convert(record, is_first, &paths) else {
+                return Ok(());
+            };
+            let cause = format!("{name}: {text}");
+            match path.filter(|it| !paths.contains(&it.as_str())) {
+                Some(_) if self.losses.len() >= LOSSES_MAX => return Err(cause),
+                Some(path) if path.is_empty() => self.losses.push((name.to_string(), cause)),
+                Some(path) => self.losses.push((format!("{name}.{path}"), cause)),
+                None => return Err(cause),
+            }
+            // The target has a part of the record.
+            is_first = true;
+        }
+    }
+
+    /// Converts a whole field.
+    pub(super) fn copy(
+        &mut self,
+        name: &str,
+        source: &dyn Stored,
+        target: &mut dyn Stored,
+    ) -> Result<(), String> {
+        for (index, record) in source.records_after(&[]).enumerate() {
+            if !self.paths_in(name).contains(&"")
+                && let Err(cause) = source.check(&record)
+            {
+                let cause = format!("{name} does not survive its encoding: {cause}");
+                self.losses.push((name.to_string(), cause));
+            }
+            self.read(name, Some(target), &record, index == 0)?;
+        }
+        Ok(())
+    }
+
+    /// The first cause and all paths of the losses that are not allowed; `None` if there are none.
+    pub(super) fn losses(&self, is_allowed: impl Fn(&str) -> bool) -> Option<(&str, Vec<&str>)> {
+        let losses = self.losses.iter().filter(|(path, _)| !is_allowed(path));
+        Some((&losses.clone().next()?.1, losses.map(|(path, _)| path.as_str()).collect()))
+    }
+
+    fn paths_in(&self, field: &str) -> Vec<&str> {
+        let all = self.named.iter().copied().chain(self.losses.iter().map(|it| it.0.as_str()));
+        all.filter_map(|path| path_in(field, path)).collect()
+    }
+}

@@ -1,0 +1,172 @@
+//! Changes the rules in force: by a switch in the log, or by converting the snapshot of a shutdown
+//! (docs/internals/typed.md).
+
+use std::ops::RangeInclusive;
+
+use cluster_service::managed::{Managed as _, skipped_value};
+use cluster_service::{Cluster, TimerId};
+use runtime::point::is_bug_injected;
+use wire::cluster::rules::Signal;
+
+use super::conversion::Conversion;
+use super::snapshot::find_tables;
+use super::{Runner, migration};
+
+const MANUAL: &str = "docs/services/service-versions.md";
+
+/// The conversion of the snapshot of a shutdown.
+pub(super) struct Pause {
+    position: i64,
+    /// The rules of the snapshot.
+    rules: u32,
+    pub(super) conversion: Conversion,
+}
+
+impl Runner {
+    pub(super) fn begin(&mut self, rules: u32) -> Result<(), String> {
+        let index = self.index_of(rules)?;
+        self.service = (self.versions[index].new)();
+        self.adopt(rules);
+        Ok(())
+    }
+
+    /// Called after the head of a snapshot. Without fingerprints nothing would notice a log that
+    /// goes on under the rules of the snapshot, so format 3 has no conversion.
+    pub(super) fn begin_restore(&mut self) -> Result<(), String> {
+        let rules = self.head.rules;
+        let nearest = self.versions.iter().min_by_key(|it| it.number.abs_diff(rules));
+        let (Some(position), Some(version), true) = (
+            self.shutdown_position,
+            nearest.filter(|it| it.number != rules),
+            self.head.is_activated(),
+        ) else {
+            return self.begin(rules);
+        };
+        let conversion = match rules < version.number {
+            true => Conversion::new(version.dropped_in_pause, None),
+            // What an operator has given up is known only at the start, after the snapshot.
+            false => Conversion::new(&[], Some((version.new)())),
+        };
+        self.pause = Some(Pause { position, rules, conversion });
+        self.release.gap_position = position;
+        self.begin(version.number)
+    }
+
+    /// Refuses the start if a conversion has lost values that neither program nor operator named.
+    pub(super) fn check_pause(&self) -> Result<(), String> {
+        let Some(Pause { position, rules, conversion }) = &self.pause else { return Ok(()) };
+        let is_going_back = *rules > self.head.rules;
+        let is_named =
+            |it: &str| is_going_back && self.to_skip.contains(&skipped_value(*position, it));
+        let Some((cause, paths)) = conversion.losses(is_named) else { return Ok(()) };
+        let remedy = match is_going_back {
+            true => format!(
+                "on each member with `coracle skip PLACE {position} --values {}`",
+                paths.join(",")
+            ),
+            false => format!("with `const DROPPED: &[&str] = &{paths:?};` in the service"),
+        };
+        Err(format!(
+            "rules {} would lose stored values of rules {rules}: {cause}; start the program with \
+             rules {rules} again, or give them up {remedy}",
+            self.head.rules
+        ))
+    }
+
+    /// The message for a record that no conversion can read.
+    pub(super) fn unconvertible(&self, cause: &str) -> String {
+        let (old, new) = (self.pause.as_ref().map_or(0, |it| it.rules), self.head.rules);
+        format!(
+            "cannot convert the state from rules {old} to rules {new}: {cause}; start the program \
+             with rules {old} again; a new field of a row needs #[serde(default)], and other \
+             changes need Previous::with ({MANUAL})"
+        )
+    }
+
+    /// Changes neither the state nor its hash, because other programs may ignore the event or come
+    /// to another result.
+    pub(super) fn rehearse(&mut self, position: i64, rules: u32) {
+        let range = self.head.rules + 1..=self.newest_rules();
+        if !range.contains(&rules) || self.to_skip.contains(&position) {
+            return;
+        }
+        let result = self.range_to(rules).and_then(|range| {
+            if is_bug_injected("migration-not-rehearsed") {
+                return Ok(());
+            }
+            migration::rehearse(&mut self.service, &self.versions[range], self.head.is_activated())
+        });
+        self.note_attempt(position, rules, result);
+    }
+
+    pub(super) fn on_switch(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        rules: u32,
+    ) -> Result<(), String> {
+        if !self.head.is_activated() || is_bug_injected("migration-not-rehearsed") {
+            let result = self.unless_skipped(cluster, 0, |this, _| {
+                let range = this.range_to(rules)?;
+                migration::run_unchecked(&mut this.service, &this.versions[range]);
+                this.adopt(rules);
+                Ok(())
+            });
+            return result.unwrap_or(Ok(()));
+        }
+        let position = cluster.position().0;
+        let result = if self.to_skip.contains(&position) {
+            Err("the switch is skipped".to_string())
+        } else {
+            let range = self.range_to(rules)?;
+            migration::commit(&mut self.service, &self.versions[range])
+        };
+        if result.is_ok() {
+            self.adopt(rules);
+        } else {
+            // The state has changed since the rehearsal. A corrected program would succeed here, so
+            // the log has to record the refusal.
+            self.head.refused.insert(position);
+            cluster.schedule_timer(TimerId(Signal::Skipped(position).id()), 0);
+            self.release.gap_position = position;
+        }
+        self.note_attempt(position, rules, result);
+        Ok(())
+    }
+
+    fn note_attempt(&mut self, position: i64, rules: u32, result: Result<(), String>) {
+        let state = &mut self.release;
+        (state.attempt_position, state.attempt_rules, state.refusal) =
+            (position, rules, result.err());
+    }
+
+    fn adopt(&mut self, rules: u32) {
+        (self.head.rules, self.constants) = (rules, self.service.options());
+        self.apply_limits();
+        let version = self.versions.iter().find(|it| it.number == rules);
+        self.tables = version.map_or_else(Vec::new, |it| find_tables((it.new)()));
+    }
+
+    /// The indexes of the versions from the rules in force to these.
+    fn range_to(&mut self, rules: u32) -> Result<RangeInclusive<usize>, String> {
+        Ok(self.index_of(self.head.rules)?..=self.index_of(rules)?)
+    }
+
+    fn index_of(&mut self, rules: u32) -> Result<usize, String> {
+        if let Some(index) = self.versions.iter().position(|it| it.number == rules) {
+            return Ok(index);
+        }
+        self.lacks_earlier_rules = rules < self.newest_rules();
+        let own: Vec<_> = self.versions.iter().map(|it| it.number.to_string()).collect();
+        let remedy = match self.lacks_earlier_rules {
+            true => "name them in Service::previous",
+            false => "start a newer program",
+        };
+        let activation = if self.head.is_activated() { "" } else { "`coracle activate` and " };
+        Err(format!(
+            "the log needs rules {rules}, and this program has only rules {}: {remedy}; or release \
+             with a pause: run {activation}`coracle shutdown` while the members have rules \
+             {rules}, and then start this program on all of them ({MANUAL})",
+            own.join(" and ")
+        ))
+    }
+}

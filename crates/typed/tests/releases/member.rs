@@ -1,0 +1,158 @@
+//! [`Member`]: runs a program over a log, and compares hashes as a container does.
+
+use cluster_service::managed::{Managed, ReleaseState};
+use cluster_service::testing::TestCluster;
+use cluster_service::{ClusteredService as _, Query};
+use serde::Serialize;
+use wire::cluster::rules::Signal;
+use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
+use wire::position::Position;
+
+use crate::shop::first::Shop;
+use crate::typed::{Codec, Service, Typed, encode_request};
+
+const SESSION: i64 = 1;
+
+/// Starts a service of any type.
+pub(crate) type Program = fn() -> Typed<Shop>;
+
+pub(crate) fn program<S: Service>() -> Typed<Shop> {
+    Typed::running::<S>()
+}
+
+#[derive(Clone)]
+enum Entry {
+    Open,
+    Message(Vec<u8>),
+    Signal(Signal),
+    Fingerprint(u64),
+}
+
+#[derive(Clone)]
+pub(crate) struct Snapshot {
+    pub(crate) records: Vec<Vec<u8>>,
+    pub(crate) position: i64,
+    pub(crate) is_of_shutdown: bool,
+    hash: u64,
+    /// How many entries precede it.
+    entries: usize,
+}
+
+pub(crate) struct Member {
+    cluster: TestCluster<Typed<Shop>>,
+    log: Vec<Entry>,
+    commands: i64,
+}
+
+impl Member {
+    pub(crate) fn new(program: Program, format: u32) -> Self {
+        let mut this = Self { cluster: TestCluster::new(program()), log: Vec::new(), commands: 0 };
+        this.signal(Signal::Format(format));
+        this.signal(Signal::Begin(1));
+        this.append(Entry::Open);
+        this.append(Entry::Message(OpenEpoch { client: 1, current: 0 }.encode().to_vec()));
+        this
+    }
+
+    /// Starts a program on the data of this member. `skips` are the lines of its skip file.
+    pub(crate) fn start(
+        &self,
+        program: Program,
+        snapshot: Option<&Snapshot>,
+        skips: &[i64],
+    ) -> Result<Self, String> {
+        let mut service = program();
+        let managed = service.as_managed().unwrap();
+        skips.iter().for_each(|it| managed.skip(*it));
+        if let Some(snapshot) = snapshot.filter(|it| it.is_of_shutdown) {
+            managed.on_shutdown_snapshot(snapshot.position);
+        }
+        let (records, position) = snapshot.map_or((&[][..], 0), |it| (&it.records, it.position));
+        // A restored test cluster has no session, and opening one takes a position.
+        let opening = 64 * i64::from(snapshot.is_some());
+        let cluster = TestCluster::restore(service, records, Position(position - opening));
+        let mut new = Self { cluster, log: self.log.clone(), commands: self.commands };
+        if let Some(snapshot) = snapshot {
+            new.execute(&Entry::Open)?;
+            if !new.managed().is_converted() {
+                new.execute(&Entry::Fingerprint(snapshot.hash))?;
+            }
+        }
+        let tail = &self.log[snapshot.map_or(0, |it| it.entries)..];
+        tail.iter().try_for_each(|entry| new.execute(entry)).map(|()| new)
+    }
+
+    /// Returns the answer.
+    pub(crate) fn command(&mut self, key: Option<&[u8]>, command: &impl Serialize) -> Vec<u8> {
+        let (acknowledged, number) = (self.commands, self.commands + 1);
+        let header = Marked { epoch: 1, header: RequestHeader { client: 1, number, acknowledged } };
+        let request = encode_request(Codec::Json, key, command).unwrap();
+        self.commands = number;
+        self.append(Entry::Message([&header.encode()[..], &request].concat()));
+        let (_, answer) = self.cluster.sent.pop().unwrap();
+        Marked::<AnswerHeader>::decode(&answer).unwrap().1.to_vec()
+    }
+
+    /// Returns the position of the signal.
+    pub(crate) fn signal(&mut self, signal: Signal) -> i64 {
+        self.append(Entry::Signal(signal));
+        self.cluster.position().0
+    }
+
+    /// Does what a leader does for `coracle rules --switch`.
+    pub(crate) fn switch(&mut self, rules: u32) -> Result<(), String> {
+        for signal in [Signal::Rehearse(rules), Signal::Switch(rules)] {
+            self.signal(signal);
+            self.release_state().refusal.map_or(Ok(()), Err)?;
+        }
+        assert_eq!(self.managed().rules(), rules);
+        Ok(())
+    }
+
+    pub(crate) fn snapshot(&mut self, is_of_shutdown: bool) -> Snapshot {
+        let (records, position) = (self.cluster.snapshot(), self.cluster.position().0);
+        Snapshot { records, position, is_of_shutdown, hash: self.hash(), entries: self.log.len() }
+    }
+
+    /// The answer to the only query, as JSON.
+    pub(crate) fn view(&self) -> String {
+        let mut answer = Vec::new();
+        self.cluster.service.query(&Query::new(b"null"), &mut answer).unwrap();
+        String::from_utf8(answer).unwrap()
+    }
+
+    pub(crate) fn hash(&self) -> u64 {
+        self.cluster.service.state_hash().unwrap()
+    }
+
+    pub(crate) fn has_timer(&self, signal: Signal) -> bool {
+        self.cluster.timers.contains_key(&signal.id())
+    }
+
+    pub(crate) fn managed(&mut self) -> &mut dyn Managed {
+        self.cluster.service.as_managed().unwrap()
+    }
+
+    pub(crate) fn release_state(&mut self) -> ReleaseState {
+        self.managed().release_state().unwrap()
+    }
+
+    fn append(&mut self, entry: Entry) {
+        self.execute(&entry).unwrap();
+        self.log.extend([entry, Entry::Fingerprint(self.hash())]);
+    }
+
+    fn execute(&mut self, entry: &Entry) -> Result<(), String> {
+        match entry {
+            Entry::Open => self.cluster.open(SESSION),
+            Entry::Message(bytes) => self.cluster.message(SESSION, bytes),
+            Entry::Signal(signal) => {
+                self.cluster.timers = [(signal.id(), 0)].into();
+                self.cluster.fire_timers();
+            }
+            Entry::Fingerprint(hash) if *hash != self.hash() => return Err("another hash".into()),
+            Entry::Fingerprint(_) => {}
+        }
+        self.cluster.failure.clone().map_or(Ok(()), Err)
+    }
+}
