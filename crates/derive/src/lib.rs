@@ -100,6 +100,7 @@ fn data(mut input: DeriveInput) -> Result<TokenStream> {
     // As bounds, the checks would be circular for a recursive type.
     Ok(quote! {
         #[automatically_derived]
+        #[allow(deprecated)]
         impl #parameters ::coracle::typed::Data for #name #arguments #bounds {
             fn check_fields() { #(#checks)* }
             #functions

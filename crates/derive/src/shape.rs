@@ -78,7 +78,7 @@ impl<'a> Shape<'a> {
     }
 
     /// Whether serde's `Deserialize` has no visitor of its own, by which it could be recognised.
-    /// With these attributes nobody writes it by hand.
+    /// A type with these attributes is taken to derive it.
     pub(crate) fn is_surely_derived(&self) -> bool {
         (self.is_enum && self.attributes.has("tag"))
             || self.attributes.has("transparent")

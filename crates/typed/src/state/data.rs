@@ -125,8 +125,8 @@ macro_rules! may_have_untagged_variants {
 
 /// Containers of any number of `T`.
 macro_rules! lists {
-    ($([$($parameters:tt)*] $type:ty $(where [$($bounds:tt)*])?, |$input:ident| $read:expr;)*) => {$(
-        impl<$($parameters)*> Data for $type $(where $($bounds)*)? {
+    ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, |$input:ident| $read:expr;)*) => {$(
+        impl<$($generics)*> Data for $type $(where $($bounds)*)? {
             may_have_untagged_variants!(T);
 
             fn read_stored_value($input: Input<'_>) -> Read<Self> {

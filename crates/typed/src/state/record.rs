@@ -22,6 +22,12 @@ pub(crate) fn encoded(value: &impl Serialize) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
+/// Whether a value has come back as it was written.
+pub(crate) fn is_same<T: Data>(written: &T, read: &T) -> bool {
+    // The hash covers the fields that the derive does not compare.
+    T::is_same_value(written, read) && try_hash_of(written) == try_hash_of(read)
+}
+
 /// Reads the values of a record one after the other.
 pub(crate) struct Cursor<'a> {
     pub(crate) rest: &'a [u8],
@@ -72,8 +78,7 @@ impl<'a> Cursor<'a> {
     /// Reads the next value as a restore would, and returns it if it is the same as `written`.
     pub(crate) fn read_back<T: Data>(&mut self, written: &T) -> Result<T, String> {
         let read = self.read(&[]).map_err(|it| it.text)?;
-        // The hash covers the fields that the derive does not compare.
-        if T::is_same_value(written, &read) && try_hash_of(written) == try_hash_of(&read) {
+        if is_same(written, &read) {
             return Ok(read);
         }
         Err("it would be read back as another value, because its encoding leaves something out, \

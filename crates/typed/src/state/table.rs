@@ -7,7 +7,7 @@ use std::ops::{Bound, Deref};
 
 use super::hash::{Variants, hash_of};
 use super::pack::{self, Head};
-use super::record::{Cursor, append, encoded};
+use super::record::{Cursor, append, encoded, is_same};
 use super::{Part, Records, Stored, Unfit, swap};
 use crate::Data;
 use crate::codec::text;
@@ -329,6 +329,15 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
         let (count, mut cursor) = open(record).map_err(|_| foreign)?;
         let first = cursor.rest.get(1..).and_then(|mut it| self.find(pack::take(&mut it)?));
         let mut rows = self.rows.range::<K, _>(first.ok_or(foreign)?..);
+        // Rows that serde reads as the same encode to the record again, so a restore takes them.
+        if let Ok(read) = rmp_serde::from_slice::<Vec<(K, V)>>(record) {
+            let is_same_row = |((key, value), read): &((&K, &V), &(K, V))| {
+                read.0.cmp(key).is_eq() && is_same(*key, &read.0) && is_same(*value, &read.1)
+            };
+            if rows.clone().zip(&read).take_while(is_same_row).count() == count {
+                return Ok(());
+            }
+        }
         for _ in 0..count {
             let ((key, value), _) = rows.next().zip(enter_row(&mut cursor).ok()).ok_or(foreign)?;
             check_key(&mut cursor, key)?;

@@ -86,6 +86,8 @@ data! {
     #[serde(tag = "kind")]
     enum Buffered<T> {
         With { value: T, wide: u128 },
+        #[deprecated]
+        Earlier { value: T },
         #[serde(skip)]
         #[allow(dead_code)]
         Skipped(#[data(trusted)] Cell<u8>),
