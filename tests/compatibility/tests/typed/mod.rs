@@ -83,3 +83,8 @@ fn a_snapshot_before_the_switch_of_rules_gives_the_same_state_keys_and_events() 
 fn a_snapshot_after_the_switch_of_rules_gives_the_same_state_keys_and_events() {
     check(&start(27_200, 2), 4);
 }
+
+#[test]
+fn a_snapshot_with_addresses_and_wide_numbers_in_a_tagged_enum_loads() {
+    check(&start(27_500, 3), 2);
+}
