@@ -107,7 +107,10 @@ fn show(source: &Source, build: Build, arguments: &Arguments) -> Result<(), Fail
             output::print(format_args!("{}", printed.map(event_lines).collect::<String>()))?;
         }
     }
-    if let Some(last) = pass.explain(0)?.last().filter(|last| last.position < first_printed) {
+    // Most logs end with a marker and a fingerprint.
+    let events = pass.explain(0)?;
+    let last = events.iter().rfind(|it| has_failed || it.event.is_some()).or_else(|| events.last());
+    if let Some(last) = last.filter(|last| last.position < first_printed) {
         output::print(format_args!("last event:\n{}", event_lines(last)))?;
     }
     if has_failed {

@@ -66,6 +66,11 @@ fn refuse_switch(members: &mut Members, client: &Shop) {
         |text: &str| text.contains("orders: row 1") && text.contains("[\"orders.code\"]");
     let on_files = rehearse_on_files(members, "lossy").unwrap_err();
     assert!(is_explained(&on_files), "{on_files}");
+    let careless = rehearse_on_files(members, "careless").unwrap_err();
+    assert!(
+        careless.contains("cannot replay the log") && careless.contains("at log position"),
+        "{careless}"
+    );
     assert!(rehearse_on_files(members, "dropping").unwrap().ends_with("rules 2 succeeds\n"));
     (0..3).for_each(|id| members.restart(id, "lossy"));
     until(|| is_explained(&members.remotely("rules --switch 2").unwrap_err()));
@@ -91,8 +96,7 @@ fn pause_and_go_back(members: &mut Members) {
     shut_down(members);
     assert!(rehearse_on_files(members, "fees").unwrap().contains("with a pause converts"));
     assert_eq!(start_all(members, "fees").execute(&()), Ok((count + 1, 2)));
-    until(|| (0..3).any(|id| members.log(id).contains("FOLLOWER_SNAPSHOT")));
-    members.wipe(2);
+    until(|| (0..3).any(|id| members.log(id).contains("SNAPSHOT_COPIED")));
     members.restart(2, "fees");
     shut_down(members);
     for id in 0..3 {

@@ -92,6 +92,7 @@ macro_rules! orders {
 
 orders!(Orders Order { code } 1, 2 << 10, None);
 orders!(Roomy RoomyOrder { code } 1, 1 << 20, None);
+orders!(Careless CarelessOrder { code, fee } 1, 1 << 20, None);
 orders!(Lossy LossyOrder { voucher } 2, 1 << 20, Some(Previous::new::<Roomy>()));
 orders!(Dropping DroppingOrder { voucher } 2, 1 << 20,
     Some(Previous::new::<Roomy>().dropping(["orders.code"])));
@@ -103,6 +104,7 @@ pub(crate) fn run(program: &str) -> ExitCode {
         "new" => typed::run::<Sum<2, true>>(),
         "orders" => typed::run::<Orders>(),
         "roomy" => typed::run::<Roomy>(),
+        "careless" => typed::run::<Careless>(),
         "lossy" => typed::run::<Lossy>(),
         "dropping" => typed::run::<Dropping>(),
         "fees" => typed::run::<Fees>(),

@@ -6,12 +6,14 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use wire::cluster::fingerprint::Fingerprint;
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::ingress::payload_length_max;
 use wire::cluster::log::TimerEvent;
 use wire::cluster::query::encode_into;
 use wire::cluster::rules::Signal;
 use wire::cluster::{CloseReason, Role};
+use wire::message::Message as _;
 use wire::position::Position;
 
 use crate::cluster::{Cluster, Event};
@@ -146,12 +148,17 @@ impl Replayer {
     }
 
     /// Executes one message of the log. `position` is the log position after it. After an
-    /// [`Output::Fail`], the state of the service is undefined.
+    /// [`Output::Fail`], the state of the service is undefined. The service also fails at a
+    /// fingerprint that differs from its state hash.
     ///
     /// # Errors
     /// The message is invalid, or contradicts earlier ones.
     pub fn on_log(&mut self, message: &[u8], position: Position) -> Result<ReplayedEvent, String> {
-        self.host.on_log(message, position, None)?;
+        match self.host.on_log(message, position, None) {
+            // The log is sound, and the service has come to another state.
+            Err(cause) if Fingerprint::decode(message).is_ok() => self.host.failure = Some(cause),
+            result => drop(result?),
+        }
         // Drops the service's requests to the cluster: the log already contains their results.
         self.host.requests.drain(|_, _| true);
         self.host.tail.sealed.clear();

@@ -55,6 +55,8 @@ pub(crate) struct Rules {
     next_send: Nanos,
     /// The position of the attempt that the others were told last.
     sent_attempt: i64,
+    /// The position of the report whose limits the counters show.
+    shown_position: Option<i64>,
     term: Term,
     wrong_skip: Option<String>,
 }
@@ -111,7 +113,11 @@ impl Feature for Rules {
         self.wrong_skip.take().map_or(Ok(()), |cause| Err(Halt::Failed(cause)))?;
         let rules = own.rules;
         member.counters.set(RULES, rules.into());
-        let attempt = member.services.release().map_or(0, |it| it.attempt_position);
+        let release = member.services.release().map(|it| (it.log_position, it.attempt_position));
+        let (position, attempt) = (release.map(|it| it.0), release.map_or(0, |it| it.1));
+        if std::mem::replace(&mut self.shown_position, position) != position {
+            show_limits(member);
+        }
         let is_due = now.mono >= self.next_send || attempt != self.sent_attempt;
         if is_due {
             (self.next_send, self.sent_attempt) = (now.mono + SEND_INTERVAL, attempt);
@@ -138,7 +144,6 @@ impl Feature for Rules {
         if let wanted @ 1.. = member.counters.get(LIMIT_CONTROL) {
             let result = self.term.set_limit(member, wanted, now);
             self.term.is_setting_limit &= result == Ok(wanted);
-            show_limits(member);
             member.counters.set(LIMIT_CONTROL, result.unwrap_or_else(|it| it as i64));
         }
         Ok(Work::NONE.due(self.next_send))
@@ -165,9 +170,7 @@ impl Rules {
         }
     }
 
-    fn show(&self, member: &mut Member, now: Nanos) {
-        show_limits(member);
-        let Member { settings, counters, .. } = member;
+    fn show(&self, Member { settings, counters, .. }: &mut Member, now: Nanos) {
         let all = settings.members.iter().map(|it| (it.id.0, self.newest_of(it.id.0, now)));
         for (id, newest) in all.clone() {
             counters.set_detailed(NEWEST, Some(id), || format!(" memberId={id}"), newest);
