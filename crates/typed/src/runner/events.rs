@@ -113,6 +113,10 @@ impl Runner {
             (Some(Signal::SetLimit(limit, value)), _) => return self.on_set_limit(limit, value),
             (Some(Signal::Begin(rules)), 0) => {
                 cluster.cancel_timer(TimerId(Signal::Begin(self.newest_rules()).id()));
+                // A program without formats ignores every signal before this one, and has to end.
+                if self.head.is_activated() {
+                    cluster.schedule_timer(TimerId(Signal::Format(self.head.format).id()), 0);
+                }
                 self.begin(rules).map(|()| self.service.rebuild())
             }
             (_, 0) => return,
