@@ -129,6 +129,7 @@ pub use options::{
     node_options,
     own_name::own_name_warning,
     port_warning::port_warning,
+    snapshots::growth_warning,
 };
 
 /// Everything that is needed to write a service.

@@ -80,6 +80,7 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
         checks.push(("configuration", Verdict::Ok("all options are valid".to_string())));
         checks.extend(coracle::exposed_secret(&config).map(|it| ("secret", Verdict::Warning(it))));
         checks.push(("encryption", keys::check(&config, is_member)));
+        checks.push(("log growth", storage::check_growth(&config)));
         checks.push(("names", network::check_names(&config)));
         checks.push(("ports", network::check_ports(&config, is_running)));
         checks.extend(path_mtu::check(&config).into_iter().map(|verdict| ("path MTU", verdict)));

@@ -60,7 +60,7 @@ features! { |member, start|
     progress: progress::ProgressWatch => default();
     identity: identity::IdentityKeeper => new(member, start.identity, start.ports, start.now);
     backup_server: backup_server::Backups => default();
-    retention: retention::Retention => new(member, start.archive);
+    retention: retention::Retention => new(member, start.ports, start.archive);
     operators: operators::Operators => new(member);
     queries: queries::Queries => new(member);
 }

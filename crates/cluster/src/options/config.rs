@@ -399,7 +399,7 @@ impl Config {
             result = self.timeouts.set(property, text);
         }
         if is_unknown(&result) {
-            result = self.snapshots.set(property, text);
+            result = self.snapshots.set(property, text).map(|()| self.snapshots.on_set(property));
         }
         result
     }

@@ -116,14 +116,14 @@ keys! {
     encryption: Encryption = "require with key_file, accept with only secret_file", "MODE",
         sets &["coracle.encryption.mode"];
     /// Take a snapshot when the last one is this old, such as 10m (docs/operating/snapshots.md).
-    snapshot_interval: Interval = "never", "DURATION", sets &[retention::INTERVAL];
+    snapshot_interval: Interval = "never; 1h if typed", "DURATION", sets &[retention::INTERVAL];
     /// Take a snapshot when the log has grown by this many bytes, such as 1g.
-    snapshot_log_length: u64 = "never", "SIZE", sets &[retention::LOG_LENGTH];
+    snapshot_log_length: u64 = "never; 1g if typed", "SIZE", sets &[retention::LOG_LENGTH];
     /// Which members take these snapshots: `all`, or only one `follower` while the others serve.
     /// A typed service has `follower` by default.
     snapshot_by: SnapshotBy = "all", "all|follower", sets &[retention::BY];
     /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one.
-    keep_snapshots: u32 = "keep everything", "COUNT", sets &[retention::KEEP];
+    keep_snapshots: u32 = "keep all but old default snapshots", "COUNT", sets &[retention::KEEP];
     /// Keep this many bytes of the events of a service (docs/services/feed.md).
     feed_size: u64 = "4g", "SIZE", sets &["coracle.feed.size"];
     /// Keep events for this long.

@@ -11,3 +11,4 @@ pub(crate) mod own_name;
 pub(crate) mod port_warning;
 pub(crate) mod program_arguments;
 pub mod properties;
+pub(crate) mod snapshots;

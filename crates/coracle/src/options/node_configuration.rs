@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
-use cluster::retention::config::{BY, SnapshotBy};
+use cluster::retention::config::BY;
 use cluster_service::ClusteredService;
 use node::{Config, Profile, Threads};
 use runtime::config::OptionRow;
@@ -24,6 +24,7 @@ use crate::options::port_warning::port_warning;
 use crate::options::properties::{
     GivenOptions, OptionsError, Sources, aeron, options_of_all, set_in_all,
 };
+use crate::options::snapshots::{add_defaults, growth_warning};
 use crate::run::node_threads::{Node, NodeStartError, add_desk, standby};
 use merged::MergedOptions;
 use promotion::Promotion;
@@ -127,6 +128,11 @@ impl NodeConfiguration {
     /// Returns one line for each option, with its value and its origin.
     #[must_use]
     pub fn text(&self) -> String {
+        self.text_for(None)
+    }
+
+    /// Like [`NodeConfiguration::text`], if the caller may know whether a service is typed.
+    pub(crate) fn text_for(&self, is_typed: Option<bool>) -> String {
         let keys = self.keys();
         let profile = match keys.profile_or_default() {
             Profile::Safe => "safe",
@@ -145,7 +151,9 @@ impl NodeConfiguration {
             // Writing to a `String` cannot fail.
             let _ = writeln!(text, "{key}={value}  [{}]", self.merged.origin_of_key(key));
         }
-        text + &self.merged.given.configuration_with(&self.merged.derived_values(&self.config))
+        let mut derived = self.merged.derived_values(&self.config);
+        add_defaults(&mut derived, &self.config.cluster.snapshots, is_typed);
+        text + &self.merged.given.configuration_with(&derived)
     }
 
     /// The consensus endpoints of the cluster's members, if the node is a standby, which copies the
@@ -181,9 +189,14 @@ impl NodeConfiguration {
         let standby_of = self.standby_of().map(str::to_string);
         let is_chosen = self.keys().snapshot_by.is_some() || self.given().last(BY).is_some();
         let Self { mut config, run, gateway, .. } = self;
-        if !is_chosen && services.iter_mut().any(|it| it.as_managed().is_some()) {
-            config.cluster.snapshots.by = SnapshotBy::Follower;
+        let is_typed = services.iter_mut().any(|it| it.as_managed().is_some());
+        if !is_chosen && is_typed {
+            config.cluster.snapshots.by = config.cluster.snapshots.default_by;
         }
+        // Services in other processes are unknown.
+        let are_all_here =
+            usize::try_from(config.cluster.member.service_count) == Ok(services.len());
+        let growth = growth_warning(&config, (is_typed || are_all_here).then_some(is_typed));
         config.read_secrets(&os::read_only::read)?;
         exposed_secret(&config).iter().for_each(|warning| standby::report(warning));
         config
@@ -211,6 +224,7 @@ impl NodeConfiguration {
             }
             None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
         };
+        growth.iter().for_each(|warning| standby::report(warning));
         (node.change, node.gateway) = (change, gateway);
         node.monitor = Some(Monitor::start_with(&observer, &options, desk)?);
         Ok(node)

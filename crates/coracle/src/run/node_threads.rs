@@ -370,7 +370,7 @@ pub(crate) fn run_node<const COUNT: usize>(
     }
     let mut node = NodeConfiguration::from_merged(merged)?;
     crate::monitor::console::set_format(node.event_format());
-    let configuration = node.text();
+    let configuration = node.text_for(program.is_typed);
     arguments.report(node.given(), &configuration);
     if arguments.is_print_only {
         return Ok(());

@@ -52,13 +52,15 @@ Options for a lost machine or site:
 pub struct ServiceProgram {
     name: String,
     version: String,
+    /// `None` if only the services could tell, which `--print-configuration` does not create.
+    pub(crate) is_typed: Option<bool>,
 }
 
 impl ServiceProgram {
     /// `version` is any text. It is independent of the option `aeron.cluster.app.version`.
     #[must_use]
     pub fn new(name: &str, version: &str) -> Self {
-        Self { name: name.to_string(), version: version.to_string() }
+        Self { name: name.to_string(), version: version.to_string(), is_typed: None }
     }
 
     /// A program without a version, named after its file.

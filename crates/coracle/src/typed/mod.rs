@@ -41,5 +41,7 @@ pub use typed::{Field, derived};
 /// [`run_service`](crate::run_service).
 #[must_use]
 pub fn run<S: Service>() -> ExitCode {
-    crate::run_service(|| Box::<Typed<S>>::default())
+    let mut program = crate::ServiceProgram::of_process();
+    program.is_typed = Some(true);
+    program.run(|| [Box::<Typed<S>>::default()])
 }

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use coracle::cluster::rules::RULES;
+use coracle::cluster_control::ClusterControl;
 use coracle::node::Config;
 use coracle::os;
 use coracle::os::files::OsFiles;
@@ -73,6 +75,20 @@ pub(super) fn check_file_system(directory: &Path) -> Verdict {
             Verdict::Warning(format!("{text}, whose locks are not reliable: use a local disk"))
         }
         _ => Verdict::Ok(text),
+    }
+}
+
+/// Only a member that runs can show that its service is typed.
+pub(super) fn check_growth(config: &Config) -> Verdict {
+    let control =
+        ClusterControl::open(&config.driver.directory.path, config.cluster.member.cluster_id);
+    let rules = control.ok().and_then(|it| it.value_of_type(RULES.type_id));
+    match coracle::growth_warning(config, rules.map(|_| true)) {
+        Some(text) => Verdict::Warning(text),
+        None => {
+            let count = config.cluster.snapshots.keep;
+            Verdict::Ok(format!("the log before the newest {count} snapshots is purged"))
+        }
     }
 }
 

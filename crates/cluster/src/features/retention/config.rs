@@ -35,6 +35,47 @@ runtime::config! {
         /// Bytes per second at which this member writes a snapshot that it takes alone or copies:
         /// at least 4m, or 0 for no limit.
         rate: Rate = Rate(64 << 20), "coracle.cluster.snapshot.rate";
+        /// Time between the default snapshots of a typed service; 0 means never. Setting
+        /// `coracle.cluster.snapshot.interval` or `.log.length` ends default snapshots.
+        default_interval: Interval = Interval(Nanos::from_secs(3_600)),
+            "coracle.cluster.default.snapshot.interval";
+        /// Growth of the log, in bytes, after which a default snapshot is due; 0 means never.
+        default_log_length: u64 = 1 << 30, "coracle.cluster.default.snapshot.log.length";
+        /// Which members take default snapshots, unless `coracle.cluster.snapshot.by` is set.
+        default_by: SnapshotBy = SnapshotBy::Follower, "coracle.cluster.default.snapshot.by";
+        /// A default snapshot is removed once this member has this many newer snapshots, unless
+        /// `coracle.cluster.keep.snapshots` is set; 0 keeps them all.
+        default_keep: u32 = 3, "coracle.cluster.default.snapshot.keep";
+    }
+}
+
+impl SnapshotConfig {
+    /// Whether an interval or a length asks for snapshots.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_scheduled(&self) -> bool {
+        self.interval.0.0 > 0 || self.log_length > 0
+    }
+
+    /// The options by which a typed service takes default snapshots; `None` if it takes none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn default_schedule(&self) -> Option<Self> {
+        let (interval, log_length) = (self.default_interval, self.default_log_length);
+        let schedule = Self { interval, log_length, by: self.default_by, ..self.clone() };
+        (schedule.is_scheduled() && !self.is_scheduled()).then_some(schedule)
+    }
+
+    /// Lets an option that the user has set, also to 0, override the defaults of typed services.
+    pub(crate) fn on_set(&mut self, property: &str) {
+        match property {
+            INTERVAL | LOG_LENGTH => {
+                (self.default_interval, self.default_log_length) = (Interval(Nanos(0)), 0);
+            }
+            BY => self.default_by = self.by,
+            KEEP => self.default_keep = 0,
+            _ => {}
+        }
     }
 }
 
@@ -93,6 +134,24 @@ mod tests {
             assert_eq!(Interval::parse(text).unwrap().show(), text);
         }
         assert_eq!(Interval::parse("10m"), Ok(Interval(Nanos::from_secs(600))));
+    }
+
+    #[test]
+    fn an_option_that_is_set_overrides_the_defaults_even_if_it_is_off() {
+        let with = |property, text| {
+            let mut config = crate::options::config::Config::default();
+            config.set(property, text).unwrap();
+            config.snapshots
+        };
+        for (property, text) in [(INTERVAL, "0"), (INTERVAL, "5m"), (LOG_LENGTH, "0")] {
+            assert_eq!(with(property, text).default_schedule(), None, "{property}={text}");
+        }
+        assert_eq!(with(BY, "all").default_schedule().unwrap().by, SnapshotBy::All);
+        let kept = with(KEEP, "0").default_schedule().unwrap();
+        assert_eq!(
+            (kept.log_length, kept.by, kept.default_keep),
+            (1 << 30, SnapshotBy::Follower, 0)
+        );
     }
 
     #[test]

@@ -8,12 +8,15 @@
 //! - a member that lacks the newest snapshot makes a `copy`;
 //! - each member removes old snapshots and the log before them (`removal`).
 //!
+//! A typed service without these options takes `defaults`, of which old ones are removed too.
+//!
 //! The crate `consensus` decides whether a copy may be used and how much may be removed, and
 //! implements the snapshot that a single follower takes.
 
 pub mod config;
 mod copy;
 pub mod counters;
+mod defaults;
 pub(crate) mod limit;
 pub(crate) mod removal;
 mod schedule;
@@ -24,8 +27,9 @@ use consensus::storage::{CopiedSnapshot, Purge, StorageRule, StorageRules};
 use consensus::{
     Consensus, Control, ElectionState, Input, ModuleState, Outcome, SnapshotSet, Toggle,
 };
-use runtime::{Halt, Nanos, Now, Work};
-use wire::cluster::retention::SnapshotStatus;
+use runtime::{Halt, Nanos, Now, Ports, Work};
+use wire::cluster::retention::{DefaultSnapshots, SnapshotStatus};
+use wire::message::Message as _;
 use wire::position::Position;
 
 use crate::features::{Feature, Member, Route, Rows};
@@ -38,6 +42,7 @@ use counters::{
     COPIED, COUNTERS, FOLLOWER_RESULT, FOLLOWER_TOGGLE, LOG_START, PURGES, REMOVED, TAKEN_ALONE,
     TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
 };
+use defaults::DefaultList;
 use removal::{Limits, Removal};
 use schedule::{Decision, LeaderState, Schedule};
 use session::Session;
@@ -64,11 +69,18 @@ enum Event {
     NotRemoved(String),
     #[error("{0}")]
     NotCopied(String),
+    #[error("{file}: {0}: old default snapshots may stay", file = defaults::FILE_NAME)]
+    DefaultList(std::io::Error),
 }
 
 /// One member's state of automatic snapshots, copies and removals.
 pub(crate) struct Retention {
     config: SnapshotConfig,
+    /// The options of default snapshots, until the service has turned out to be typed. They then
+    /// replace `config`.
+    default_schedule: Option<SnapshotConfig>,
+    takes_defaults: bool,
+    defaults: DefaultList,
     statuses: Statuses,
     schedule: Schedule,
     /// The number of elections at the last step. Every election cancels the leader's snapshot
@@ -78,17 +90,24 @@ pub(crate) struct Retention {
     copier: Copier,
     removal: Removal,
     /// The newest complete snapshots that are durable, newest first. Their number is limited to the
-    /// option `keep`, or to 1 if that option is 0.
+    /// number that is kept, or to 1 if all are kept.
     snapshots: Vec<SnapshotSet>,
     next_step: Nanos,
     next_status: Nanos,
 }
 
 impl Feature for Retention {
-    const MESSAGES: &[Route] = &[Route::of::<SnapshotStatus<'_>>("member_id")];
+    const MESSAGES: &[Route] = &[
+        Route::of::<SnapshotStatus<'_>>("member_id"),
+        Route::of::<DefaultSnapshots<'_>>("member_id"),
+    ];
     const COUNTERS: Rows = COUNTERS;
 
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
+        if let Ok(list) = DefaultSnapshots::decode(bytes) {
+            let own = || member.persister.recording_log().snapshots();
+            return self.defaults.extend(defaults::decode(list.snapshots), own);
+        }
         let Some(status) = Status::decode(bytes, member.settings.cluster_id) else { return };
         self.statuses.insert(status, now.mono);
     }
@@ -104,6 +123,10 @@ impl Feature for Retention {
             return Ok(work);
         }
         self.next_step = now.mono + STEP_INTERVAL;
+        if let Some(it) = self.default_schedule.take_if(|_| member.services.rules().is_some()) {
+            (self.config, self.takes_defaults) = (it, true);
+        }
+        member.errors.report_all(self.defaults.poll().err().map(Event::DefaultList));
         if !is_active(&member.core) {
             member.counters.set(LOG_START, member.log.start_position().0);
             self.removal.clear_cached_log();
@@ -119,10 +142,15 @@ impl Feature for Retention {
 
 impl Retention {
     /// `archive` holds the options for the consensus module's session with its archive.
-    pub(super) fn new(member: &mut Member, archive: archive_client::Config) -> Self {
+    pub(super) fn new(member: &mut Member, ports: &Ports, archive: archive_client::Config) -> Self {
+        let (defaults, error) = DefaultList::open(ports, &member.config.member.directory);
+        member.errors.report_all(error.map(Event::DefaultList));
         COUNTERS.iter().for_each(|row| member.counters.set(row, 0));
         Self {
             config: member.config.snapshots.clone(),
+            default_schedule: member.config.snapshots.default_schedule(),
+            takes_defaults: false,
+            defaults,
             statuses: Statuses::default(),
             schedule: Schedule::default(),
             elections: 0,
@@ -136,8 +164,7 @@ impl Retention {
     }
 
     const fn is_configured(&self) -> bool {
-        let SnapshotConfig { interval, log_length, keep, .. } = self.config;
-        interval.0.0 > 0 || log_length > 0 || keep > 0
+        self.config.is_scheduled() || self.config.keep > 0
     }
 
     /// Whether another member wants the status of this member, or a session with the archive is
@@ -179,6 +206,7 @@ impl Retention {
         if let Some(status) = status.filter(|_| now.mono >= self.next_status) {
             self.next_status = now.mono + STATUS_INTERVAL;
             member.peers.send_to_all(|buffer| status.encode(member.settings.cluster_id, buffer));
+            self.send_defaults(member);
         }
         if member.core.status().is_leading() {
             self.schedule_snapshot(member, &own, is_requested, now);
@@ -199,8 +227,22 @@ impl Retention {
             .set(TAKEN_ALONE, member.core.status().snapshots_taken_alone().cast_signed());
     }
 
-    const fn keep(&self) -> usize {
-        self.config.keep as usize
+    /// How many of the newest snapshots stay in any case; 0 if all do.
+    fn keep(&self) -> usize {
+        match self.config.keep {
+            0 if !self.defaults.is_empty() => self.config.default_keep as usize,
+            keep => keep as usize,
+        }
+    }
+
+    fn send_defaults(&self, member: &mut Member) {
+        if self.defaults.is_empty() {
+            return;
+        }
+        let (cluster_id, member_id) = (member.settings.cluster_id, member.settings.own.id.0);
+        let snapshots = &self.defaults.encode_newest();
+        let list = DefaultSnapshots { cluster_id, member_id, snapshots };
+        member.peers.send_to_all(|buffer| list.encode(buffer));
     }
 
     fn own_status(&self, member: &Member, wants_status: bool) -> Status {
@@ -252,6 +294,13 @@ impl Retention {
             request_position: core.status().follower_snapshot_position(),
             result_by_all: result_by_all.as_ref(),
         };
+        // An operator who asks during a default snapshot gets one of their own, which is kept.
+        let is_default = self.takes_defaults && !self.schedule.is_for_operator;
+        if let Some(at) = self.schedule.requested_position(&leader_state).filter(|_| is_default) {
+            let item = (at, core.status().leadership_term_id());
+            let own = || member.persister.recording_log().snapshots();
+            self.defaults.extend([item].into_iter(), own);
+        }
         match self.schedule.step(&self.config, &leader_state) {
             Some(Decision::AskFollower(follower)) => {
                 let is_asked = core.request_follower_snapshot(follower);
@@ -268,7 +317,7 @@ impl Retention {
                 }
                 core.handle(now, Input::Control(Control::Snapshot));
             }
-            Some(Decision::Finished(taken)) if is_requested => {
+            Some(Decision::Finished(taken)) if is_requested && !is_default => {
                 member.counters.set(FOLLOWER_RESULT, taken.map_or(-1, |it| it.0));
                 member.counters.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL);
             }
@@ -304,8 +353,14 @@ impl Retention {
         let needed = self.statuses.needed(floor, now.mono);
         let log = needed.iter().copied().fold(allowed.log, Position::min);
         let may_purge_unlisted = !own.is_taking_snapshot && !own.is_copying;
-        let limits =
-            Limits { log_recording, snapshots: allowed.snapshots, needed, log, may_purge_unlisted };
+        let (snapshots, only) = (allowed.snapshots, None);
+        let mut limits = Limits { log_recording, snapshots, needed, only, log, may_purge_unlisted };
+        // Nobody has asked for a purge, so the log and all other snapshots stay.
+        if self.config.keep == 0 {
+            let own = member.persister.recording_log().snapshots();
+            limits.only = Some(self.defaults.removable(&own, log_start));
+            (limits.log, limits.may_purge_unlisted) = (Position(0), false);
+        }
         self.session.open(now);
         let Some(archive) = self.session.archive() else { return Ok(()) };
         match self.removal.step(archive, &mut member.persister, &limits, now.mono)? {

@@ -16,7 +16,7 @@ use archive_client::{
     ArchiveClient, ArchiveErrorCode, Recording, RecordingSignal, Request, RequestError,
 };
 use client::CorrelationId;
-use consensus::{Outcome, RecordingId};
+use consensus::{LeadershipTermId, Outcome, RecordingId, SnapshotEntry};
 use runtime::Nanos;
 use wire::cluster::retention::SNAPSHOT_OF_KEY;
 use wire::position::Position;
@@ -46,11 +46,20 @@ pub(crate) struct Limits {
     pub(crate) snapshots: Position,
     /// Snapshots at these positions are kept nevertheless, as other members may be copying them.
     pub(crate) needed: Vec<Position>,
+    /// If given, no other snapshots than these are removed.
+    pub(crate) only: Option<Vec<(Position, LeadershipTermId)>>,
     /// Segments of the log that end at this position or before are purged.
     pub(crate) log: Position,
     /// True if no snapshot is being taken or copied. Only then may a snapshot that recording.log
     /// does not name be purged.
     pub(crate) may_purge_unlisted: bool,
+}
+
+impl Limits {
+    fn covers(&self, entry: &SnapshotEntry) -> bool {
+        entry.position < self.snapshots
+            && self.only.as_ref().is_none_or(|only| only.contains(&(entry.position, entry.term)))
+    }
 }
 
 /// The result of a step, for counters and for the error log.
@@ -197,9 +206,7 @@ impl Removal {
     ) -> Result<Option<Event>, PersistError> {
         let recording_log = persister.recording_log();
         let mut old = recording_log.snapshots();
-        old.retain(|entry| {
-            entry.position < limits.snapshots && !limits.needed.contains(&entry.position)
-        });
+        old.retain(|entry| limits.covers(entry) && !limits.needed.contains(&entry.position));
         if !old.is_empty() {
             let mut ids = old.iter().map(|entry| entry.recording_id);
             persister.edit_snapshots(|log| ids.try_for_each(|id| log.invalidate(id).map(drop)))?;
@@ -210,7 +217,7 @@ impl Removal {
             self.search_from = 0;
             return Ok(Some(Event::Removed(count)));
         }
-        let invalid = recording_log.invalid_snapshot_before(limits.snapshots);
+        let invalid = recording_log.invalid_snapshot(|entry| limits.covers(entry));
         if let Some(id) = invalid.filter(|_| self.snapshot_refusals.retry_at <= now) {
             // If the catalog of the archive was lost, the id may belong to another recording now.
             let is_in_use = id == limits.log_recording || recording_log.has_snapshot(id);

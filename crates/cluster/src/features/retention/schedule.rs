@@ -107,9 +107,22 @@ pub(super) struct Schedule {
     paused_until: Nanos,
     /// When this leader's first step was.
     began_at: Option<Nanos>,
+    /// Whether the present or last attempt was begun for an operator.
+    pub(super) is_for_operator: bool,
 }
 
 impl Schedule {
+    /// The position of the snapshot that the present attempt has requested, once that is known.
+    pub(super) fn requested_position(&self, state: &LeaderState<'_>) -> Option<Position> {
+        match self.phase {
+            Phase::Taking { .. } => state.request_position,
+            Phase::ByAll { after } => {
+                state.result_by_all.map(|result| result.position).filter(|&it| it > after)
+            }
+            _ => None,
+        }
+    }
+
     pub(super) fn step(
         &mut self,
         config: &SnapshotConfig,
@@ -154,6 +167,7 @@ impl Schedule {
         }
         self.due_position = state.own.applied;
         self.failed.clear();
+        self.is_for_operator = state.is_requested;
         if state.is_requested || config.by == SnapshotBy::Follower {
             self.phase = Phase::Choosing { deadline: state.now + CHOICE_TIMEOUT };
             return None;

@@ -6,9 +6,8 @@
 
 use std::io;
 
-use consensus::RecordingId;
+use consensus::{RecordingId, SnapshotEntry};
 use wire::cluster::recording_log::{ENTRY_TYPE_OFFSET, ENTRY_TYPE_REMOVED};
-use wire::position::Position;
 
 use super::RecordingLog;
 
@@ -18,9 +17,12 @@ impl RecordingLog {
         self.snapshots.iter().any(|snapshot| snapshot.entry.recording_id == recording_id)
     }
 
-    /// The recording of an invalid snapshot before `position`, if there is one.
-    pub(crate) fn invalid_snapshot_before(&self, position: Position) -> Option<RecordingId> {
-        let invalid = self.snapshots.iter().find(|it| !it.is_valid && it.entry.position < position);
+    /// The recording of an invalid snapshot that `is_old` accepts, if there is one.
+    pub(crate) fn invalid_snapshot(
+        &self,
+        is_old: impl Fn(&SnapshotEntry) -> bool,
+    ) -> Option<RecordingId> {
+        let invalid = self.snapshots.iter().find(|it| !it.is_valid && is_old(&it.entry));
         invalid.map(|snapshot| snapshot.entry.recording_id)
     }
 
@@ -40,7 +42,8 @@ impl RecordingLog {
 
 #[cfg(test)]
 mod tests {
-    use consensus::{LeadershipTermId, SnapshotEntry};
+    use consensus::LeadershipTermId;
+    use wire::position::Position;
 
     use super::*;
     use crate::testing::directory;
