@@ -258,7 +258,7 @@ impl Active {
             ModuleCommand::Terminate { position, ack_required } => {
                 self.termination = Some((position, ack_required));
             }
-            ModuleCommand::Skip(_) => {}
+            ModuleCommand::Skip(_) | ModuleCommand::LaterSnapshot(_) => {}
             ModuleCommand::FeedSources(bytes) => self.feed.sources = Some(bytes),
             ModuleCommand::Acknowledge { position } => self.requested_ack = Some(position),
             ModuleCommand::TakeSnapshot { position, rate } => {

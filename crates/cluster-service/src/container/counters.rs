@@ -14,6 +14,7 @@ use wire::counters::table::{CounterRow, member, service};
 use crate::container::config::Config;
 
 /// The consensus module's counter of the commit position, up to which the container reads the log.
+#[derive(Clone)]
 pub(crate) struct CommitPosition {
     reader: CounterReader,
     registration_id: i64,

@@ -12,6 +12,7 @@ use wire::cluster::feed::FeedSources;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::RulesReport;
 use wire::cluster::service::{ServiceAck, ToService, reserved_value_of};
+use wire::cluster::snapshot_join::LaterSnapshotMessage;
 use wire::counters::{CounterTypeId, StreamKey};
 use wire::message::Message;
 use wire::position::Position;
@@ -78,6 +79,8 @@ pub(crate) enum ModuleCommand {
     Skip(Vec<i64>),
     /// An encoded `FeedSources`.
     FeedSources(Vec<u8>),
+    /// An encoded `LaterSnapshotMessage`.
+    LaterSnapshot(Vec<u8>),
 }
 
 /// The log that the module tells a container to read.
@@ -294,6 +297,9 @@ fn decode_command(message: &[u8]) -> Result<Option<ModuleCommand>, String> {
     }
     if FeedSources::decode(message).is_ok() {
         return Ok(Some(ModuleCommand::FeedSources(message.to_vec())));
+    }
+    if matches!(LaterSnapshotMessage::decode(message), Ok(Some(_))) {
+        return Ok(Some(ModuleCommand::LaterSnapshot(message.to_vec())));
     }
     let decoded = ToService::decode(message).map_err(invalid)?;
     Ok(match decoded {

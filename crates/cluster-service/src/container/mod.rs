@@ -11,12 +11,14 @@
 //!
 //! The first two are variants of `Phase`. The other four are variants of `Stage`, and follow each
 //! other within `Phase::Running`. If the member has fetched a snapshot from another member, the
-//! container begins again at `Connecting`, with a new instance of the service.
+//! container begins again at `Connecting`, with a new instance of the service. If the service fails
+//! because its program lacks the rules of the log, the stage `LaterSnapshot` asks for such a fetch.
 
 pub(crate) mod active;
 pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod event_log;
+mod later_snapshot;
 pub(crate) mod link;
 pub(crate) mod log_reader;
 pub(crate) mod mark;
@@ -36,6 +38,7 @@ use crate::container::counters::{
     is_restart_requested, next_search_time,
 };
 use crate::container::event_log::{Activity, ServiceEvents};
+use crate::container::later_snapshot::LaterSnapshot;
 use crate::container::link::ModuleLink;
 use crate::container::mark::{MarkFileError, ServiceMark};
 use crate::container::service_client::ServiceClient;
@@ -78,6 +81,8 @@ pub struct Container {
     phase: Phase,
     /// Errors that are not in the error log yet.
     pending_errors: Vec<String>,
+    /// For the stage `LaterSnapshot`, which takes it.
+    commit: Option<CommitPosition>,
     /// The receipt that this build had left, and has removed for the time that it runs.
     earlier_receipt: Option<Receipt>,
 }
@@ -122,13 +127,14 @@ enum Stage {
     Recovering { search_at: Nanos },
     Loading { commit: CommitPosition, load: Box<SnapshotLoad> },
     Active(Box<Active>),
+    LaterSnapshot(Box<LaterSnapshot>),
     Ending { deadline: Nanos, halt: Halt },
 }
 
 impl Stage {
     fn activity(&self) -> Activity {
         match self {
-            Self::Recovering { .. } => Activity::AwaitingModule,
+            Self::Recovering { .. } | Self::LaterSnapshot(_) => Activity::AwaitingModule,
             Self::Loading { .. } => Activity::LoadingSnapshot,
             Self::Active(active) if active.is_taking_snapshot() => Activity::TakingSnapshot,
             Self::Active(_) => Activity::Active,
@@ -197,6 +203,7 @@ impl Container {
             client: ServiceClient::default(),
             phase,
             pending_errors: Vec::new(),
+            commit: None,
             earlier_receipt,
         })
     }
@@ -434,6 +441,7 @@ impl Container {
                 let work = active.do_work(&mut cycle, now)?;
                 Ok((Stage::Active(active), work))
             }
+            Stage::LaterSnapshot(stage) => self.step_later_snapshot(stage, running, now),
             Stage::Ending { deadline, halt } => {
                 let (sent, is_flushed) = running.link.flush(&mut self.host.requests)?;
                 // Once everything is sent, the container halts without waiting for the deadline.
@@ -460,6 +468,7 @@ impl Container {
             let at = next_search_time(now);
             return Ok((Stage::Recovering { search_at: at }, Work::NONE.due(at)));
         };
+        self.commit = Some(commit.clone());
         let event = &mut self.host.event;
         event.time = state.timestamp;
         event.position = Position(state.log_position);
@@ -512,6 +521,9 @@ impl Container {
         running: &mut Running,
         now: Now,
     ) -> Result<(Stage, Work), StopReason> {
+        if let Some(stage) = self.seek_later_snapshot(&cause, false, now) {
+            return Ok((stage, Work::done(1)));
+        }
         let event = self.host.event;
         running.link.acknowledge(event.position, event.time, -1)?;
         self.pending_errors.push(cause.clone());
@@ -528,6 +540,9 @@ impl Container {
                 Stage::Ending { deadline, halt: Halt::Terminated }
             }
             StopReason::Failed(cause) => {
+                if let Some(stage) = self.seek_later_snapshot(&cause, true, now) {
+                    return stage;
+                }
                 self.pending_errors.push(cause.clone());
                 Stage::Ending { deadline: now.mono, halt: Halt::Failed(cause) }
             }

@@ -13,6 +13,8 @@
 //! | new log, with no item until the copy is complete | source member id, recording id |
 //! | terms | term, base |
 //! | parts of the snapshot | recording id, term, position, cluster time, service id |
+//!
+//! The number 1 follows if the service cannot execute the old log.
 
 use std::io;
 use std::path::Path;
@@ -50,6 +52,8 @@ pub(crate) struct FetchedSnapshot {
     pub(crate) log: RecordingId,
     pub(crate) terms: Vec<TermRecord>,
     pub(crate) snapshots: Vec<SnapshotEntry>,
+    /// The service cannot execute the old log, and has loaded this snapshot on trial.
+    pub(crate) is_tried: bool,
 }
 
 impl Signature {
@@ -83,6 +87,9 @@ impl Journal {
         write_list(&mut bytes, fetched.map_or(&[], |it| &it.snapshots), |it| {
             [it.recording_id.0, it.term.0, it.position.0, it.timestamp, it.service_id.into()]
         });
+        if fetched.is_some_and(|it| it.is_tried) {
+            bytes.extend(1_i64.to_le_bytes());
+        }
         bytes
     }
 
@@ -119,8 +126,14 @@ impl Journal {
                 service_id: service_id.try_into().ok()?,
             })
         })?;
-        let fetched =
-            log.first().map(|&(source, log)| FetchedSnapshot { source, log, terms, snapshots });
+        let is_tried = words.next() == Some(1);
+        let fetched = log.first().map(|&(source, log)| FetchedSnapshot {
+            source,
+            log,
+            terms,
+            snapshots,
+            is_tried,
+        });
         Some(Self { copies, replaced, fetched })
     }
 }
@@ -208,8 +221,13 @@ mod tests {
             service_id: -1,
         };
         let (terms, snapshots) = (vec![TermRecord { term, base: Position(64) }], vec![entry]);
-        let fetched =
-            FetchedSnapshot { source: MemberId(1), log: RecordingId(8), terms, snapshots };
+        let fetched = FetchedSnapshot {
+            source: MemberId(1),
+            log: RecordingId(8),
+            terms,
+            snapshots,
+            is_tried: false,
+        };
         Journal {
             copies: vec![Signature([107, -5, 3])],
             replaced: vec![0, 1],
@@ -221,7 +239,9 @@ mod tests {
     fn a_journal_is_read_back_until_it_is_removed() {
         let file = JournalFile::new(&testing::ports().1, Path::new("/"));
         assert_eq!(file.read().unwrap(), None);
-        for journal in [Journal { fetched: None, ..complete() }, complete()] {
+        let tried = complete().fetched.map(|it| FetchedSnapshot { is_tried: true, ..it });
+        for fetched in [None, complete().fetched, tried] {
+            let journal = Journal { fetched, ..complete() };
             file.store(&journal).unwrap();
             assert_eq!(file.read().unwrap(), Some(journal));
         }

@@ -94,6 +94,8 @@ pub struct ConsensusModule {
     ports: Ports,
     stage: Stage,
     close_handle: CloseHandle,
+    /// See [`ConsensusModule::prefer_snapshot_to_log`].
+    prefers_snapshot: bool,
 }
 
 /// The stream id of the archive's responses. Replaces the default id by one that only this cluster
@@ -169,6 +171,7 @@ pub fn launch(
         connections,
         ports: ports.clone(),
         close_handle: CloseHandle::default(),
+        prefers_snapshot: false,
         stage,
     })
 }

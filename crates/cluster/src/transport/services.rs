@@ -15,6 +15,7 @@ use wire::cluster::feed::FeedSources;
 use wire::cluster::fingerprint::StateVote;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::{ReleaseReport, RulesReport};
+use wire::cluster::snapshot_join::LaterSnapshotMessage;
 use wire::cluster::state_hash::StateHash;
 use wire::counters::{CounterId, CounterTypeId};
 use wire::message::Message as _;
@@ -130,6 +131,8 @@ pub struct Services {
     release: Vec<u8>,
     /// Whether a container has asked from where to copy events.
     pub(crate) wants_feed_sources: bool,
+    /// At most two messages of a service that needs a later snapshot, until they are taken.
+    pub(crate) later_snapshot: VecDeque<Vec<u8>>,
     buffer: Vec<u8>,
 }
 
@@ -148,6 +151,7 @@ impl Services {
             rules: None,
             release: Vec::new(),
             wants_feed_sources: false,
+            later_snapshot: VecDeque::new(),
             buffer: Vec::new(),
         }
     }
@@ -179,6 +183,15 @@ impl Services {
                     }
                     Ok(None) if ReleaseReport::decode(message.payload()).is_ok() => {
                         message.payload().clone_into(release);
+                    }
+                    Ok(None)
+                        if matches!(
+                            LaterSnapshotMessage::decode(message.payload()),
+                            Ok(Some(_))
+                        ) =>
+                    {
+                        self.later_snapshot.truncate(1);
+                        self.later_snapshot.push_back(message.payload().to_vec());
                     }
                     Ok(None) if FeedSources::decode(message.payload()).is_ok() => {
                         self.wants_feed_sources = true;

@@ -10,3 +10,4 @@ mod releases;
 mod service_endings;
 mod state_hash;
 mod transport;
+mod typed_snapshots;

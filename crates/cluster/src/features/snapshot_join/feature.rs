@@ -8,10 +8,11 @@
 use consensus::storage::{LeaderLog, Replication, ReplicationVerdict};
 use consensus::{ArchiveAction, ElectionState, ModuleState, NewLeadershipTerm, PeerMessage};
 use runtime::{Halt, Nanos, Now, Ports, Work};
-use wire::cluster::snapshot_join::JoinPhase;
+use wire::cluster::snapshot_join::{JoinPhase, LaterSnapshotMessage};
 use wire::position::Position;
 
-use super::{Fetch, FetchResult, JoinContext, JoinError, JoinFailed, JournalFile, Progress};
+use super::later::LaterSnapshot;
+use super::{Fetch, FetchResult, JoinContext, JoinError, JoinFailed, JournalFile, Need, Progress};
 use crate::features::{Feature, Member, Rows};
 use crate::log::archive::LogArchive;
 use crate::member::injected_bugs::storage_rules;
@@ -37,6 +38,8 @@ pub(crate) struct Join {
     /// During an election: the end of this member's log, and since when it has not changed.
     log_end: Option<(Position, Nanos)>,
     fetch: Option<Fetch>,
+    /// Once a service has asked for it, this takes the place of `fetch`.
+    later: Option<LaterSnapshot>,
     failed_attempts: usize,
     /// No fetch begins before this time.
     next_fetch: Nanos,
@@ -62,6 +65,7 @@ impl Join {
             leader: None,
             log_end: None,
             fetch: None,
+            later: None,
             failed_attempts: 0,
             next_fetch: Nanos(0),
             checked_until: Nanos(0),
@@ -71,6 +75,7 @@ impl Join {
     /// Whether this member needs a snapshot, and copies or installs it.
     fn is_copying(&self) -> bool {
         self.fetch.as_ref().is_some_and(Fetch::is_needed)
+            || self.later.is_some()
             || self.progress.phase == JoinPhase::Restarting
     }
 
@@ -132,14 +137,58 @@ impl Join {
             return;
         }
         let leader = self.leader.take_if(|leader| leader.log_position > end);
-        self.fetch = leader.map(|leader| Fetch::new(leader, Some(end), self.failed_attempts));
+        self.fetch = leader
+            .map(|leader| Fetch::new(leader, Need::IfPurged(Some(end)), self.failed_attempts));
+    }
+
+    fn receive_from_services(&mut self, member: &mut Member, now: Now) {
+        while let Some(bytes) = member.services.later_snapshot.pop_front() {
+            match (LaterSnapshotMessage::decode(&bytes), &mut self.later) {
+                (Ok(Some(LaterSnapshotMessage::SnapshotWanted(wanted))), None) => {
+                    let obstacle = match member.settings.members.len() {
+                        1 => Some("the cluster has no other member"),
+                        _ => {
+                            (!self.is_enabled).then_some("coracle.cluster.join.from.snapshot=false")
+                        }
+                    };
+                    let log_term = member.core.status().terms().last();
+                    self.later = Some(LaterSnapshot::new(wanted, log_term, obstacle, now));
+                }
+                (Ok(Some(LaterSnapshotMessage::SnapshotTried(it))), Some(later)) => {
+                    later.on_tried(&it)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn advance_later(&mut self, member: &mut Member, now: Now) {
+        let Member { handle, config, settings, core, peers, persister, services, .. } = member;
+        let Some(later) = &mut self.later else { return };
+        later.next_message(now).iter().for_each(|message| services.pass_on(message));
+        if self.fetch.is_some() || self.progress.phase == JoinPhase::Restarting {
+            return;
+        }
+        let context = &mut JoinContext {
+            handle,
+            config,
+            settings,
+            archive: &self.archive,
+            peers,
+            introduction: &core.status().introduction(),
+            journal: &self.journal,
+            progress: &mut self.progress,
+        };
+        if later.poll(context, || persister.recording_log().recording_ids(), now) {
+            self.progress.phase = JoinPhase::Restarting;
+        }
     }
 
     fn advance_fetch(&mut self, member: &mut Member, is_electing: bool, now: Now) {
         let Member { handle, config, settings, core, peers, persister, errors, .. } = member;
         let Some(fetch) = &mut self.fetch else { return };
         let was_needed = fetch.is_needed();
-        if !is_electing {
+        if !is_electing || self.later.is_some() {
             fetch.cancel();
         }
         let context = &mut JoinContext {
@@ -186,12 +235,18 @@ impl Feature for Join {
         if let Some(fetch) = &mut self.fetch {
             fetch.on_leader_message(message, now);
         }
+        if let Some(later) = &mut self.later {
+            later.on_leader_message(message, now);
+        }
     }
 
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         let is_electing = member.core.status().election_state() != ElectionState::Closed;
         let is_started = member.core.status().module_state() != ModuleState::Init;
-        let may_fetch = self.is_enabled && self.progress.phase != JoinPhase::Restarting;
+        self.receive_from_services(member, now);
+        self.advance_later(member, now);
+        let may_fetch =
+            self.is_enabled && self.later.is_none() && self.progress.phase != JoinPhase::Restarting;
         if self.fetch.is_some() {
             self.advance_fetch(member, is_electing, now);
         } else if is_electing && is_started && may_fetch {

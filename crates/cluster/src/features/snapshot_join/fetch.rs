@@ -4,7 +4,10 @@ use std::mem::{Discriminant, discriminant};
 
 use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording};
 use consensus::storage::LeaderLog;
-use consensus::{LeadershipTermId, MemberId, NewLeadershipTerm, SnapshotSet, TermRecord};
+use consensus::{
+    LeadershipTermId, MemberId, NewLeadershipTerm, RecordingId, SnapshotEntry, SnapshotSet,
+    TermRecord,
+};
 use runtime::{Nanos, Now};
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::position::Position;
@@ -33,11 +36,23 @@ pub(crate) enum FetchResult {
     Failed(JoinError),
 }
 
+/// When a member wants a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// If the leader's log begins after this end of the member's log. With `None`, in any case.
+    IfPurged(Option<Position>),
+    /// If the leader has one. The member has no log.
+    IfAny,
+    /// In any case, after this position, and only one that the service has loaded on trial.
+    After(Position),
+}
+
 /// One attempt to fetch a snapshot. It writes the journal when the copy begins and when it ends.
 pub(crate) struct Fetch {
     leader: NewLeadershipTerm,
-    /// Where this member's log ends; `None` if the member needs a snapshot in any case.
-    log_end: Option<Position>,
+    need: Need,
+    /// Whether the leader's log would do too.
+    is_optional: bool,
     failed_attempts: usize,
     step: Step,
     /// The newest term that a leader has announced.
@@ -72,6 +87,14 @@ struct Copying {
     terms: Vec<TermRecord>,
 }
 
+/// A complete copy that the service loads on trial. The journal does not describe it yet, so no
+/// start would install it.
+struct Trial {
+    copying: Box<Copying>,
+    fetched: FetchedSnapshot,
+    result: Option<Result<(), String>>,
+}
+
 /// Deletes the copies of a fetch that was given up.
 struct Cleaning {
     archive: ArchiveClient,
@@ -92,6 +115,7 @@ enum Step {
     /// Connects to this member's archive.
     Connect(Box<(ChosenSnapshot, Vec<Recording>, Connecting)>),
     Copy(Box<Copying>),
+    Try(Box<Trial>),
     Clean(Box<Cleaning>),
     /// Continues with the given step once the change of the journal is durable.
     Sync(Box<(SlotWriter, Self)>),
@@ -100,23 +124,38 @@ enum Step {
 
 impl Fetch {
     /// `leader` is the last `NewLeadershipTerm` message of the leader.
-    pub(crate) const fn new(
-        leader: NewLeadershipTerm,
-        log_end: Option<Position>,
-        failed_attempts: usize,
-    ) -> Self {
+    pub(crate) const fn new(leader: NewLeadershipTerm, need: Need, failed_attempts: usize) -> Self {
         let (newest_term, doubt) = (leader.leadership_term_id, Doubt::None);
-        Self { leader, log_end, failed_attempts, step: Step::Begin, newest_term, doubt }
+        Self {
+            leader,
+            need,
+            is_optional: false,
+            failed_attempts,
+            step: Step::Begin,
+            newest_term,
+            doubt,
+        }
     }
 
     pub(crate) const fn leader(&self) -> MemberId {
         self.leader.leader_member_id
     }
 
-    /// Whether the fetch has found that the leader no longer has the part of the log that this
-    /// member needs.
+    /// Whether the fetch has found that this member wants a snapshot.
     pub(crate) const fn is_needed(&self) -> bool {
         !matches!(self.step, Step::Begin | Step::CheckLog(_))
+    }
+
+    /// The copy that this service has to load on trial now.
+    pub(super) fn on_trial(&self, service_id: i32) -> Option<SnapshotEntry> {
+        let Step::Try(trial) = &self.step else { return None };
+        trial.fetched.snapshots.iter().find(|entry| entry.service_id == service_id).copied()
+    }
+
+    pub(super) fn end_trial(&mut self, result: Result<(), String>) {
+        if let Step::Try(trial) = &mut self.step {
+            trial.result = Some(result);
+        }
     }
 
     pub(crate) fn on_leader_message(&mut self, message: &NewLeadershipTerm, now: Now) {
@@ -152,6 +191,7 @@ impl Fetch {
     pub(crate) fn cancel(&mut self) {
         self.step = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) => copying.abort(FetchResult::Unnecessary),
+            Step::Try(trial) => trial.copying.abort(FetchResult::Unnecessary),
             step @ (Step::Clean(_) | Step::Sync(_)) => step,
             _ => Step::Finished(FetchResult::Unnecessary),
         };
@@ -179,7 +219,10 @@ impl Fetch {
             {
                 Step::Finished(given_up())
             }
-            Step::Copy(copying) => copying.advance(context, now),
+            Step::Copy(copying) => {
+                copying.advance(matches!(self.need, Need::After(_)), context, now)
+            }
+            Step::Try(trial) => trial.advance(context, now),
             Step::Clean(cleaning) => cleaning.advance(context, ids_in_use, now),
             Step::Sync(mut syncing) => match (syncing.0.poll(), &syncing.1) {
                 (Ok(false), _) => Step::Sync(syncing),
@@ -190,9 +233,12 @@ impl Fetch {
                 }
                 _ => syncing.1,
             },
-            step => self
-                .prepare(step, context, now)
-                .unwrap_or_else(|error| Step::Finished(FetchResult::Failed(error))),
+            step => match self.prepare(step, context, now) {
+                Err(JoinError::NoSnapshot { .. }) if self.is_optional => {
+                    Step::Finished(FetchResult::Unnecessary)
+                }
+                next => next.unwrap_or_else(|error| Step::Finished(FetchResult::Failed(error))),
+            },
         };
         let Step::Finished(result) = next else {
             self.step = next;
@@ -208,7 +254,7 @@ impl Fetch {
 
     /// Advances the steps before the copy, which leave nothing behind if they fail.
     fn prepare(
-        &self,
+        &mut self,
         mut step: Step,
         context: &mut JoinContext<'_>,
         now: Now,
@@ -227,6 +273,9 @@ impl Fetch {
             }
             Step::FindSnapshot(searching) => {
                 if let Some((source, set)) = searching.1.poll(context, now)? {
+                    if self.is_optional {
+                        context.progress.begin();
+                    }
                     (context.progress.source, context.progress.position) = (source, set.position);
                     let collector = TermCollector::new(&self.leader, &set, now);
                     let chosen =
@@ -240,16 +289,24 @@ impl Fetch {
     }
 
     /// Decides from the description of the leader's log whether this member needs a snapshot.
-    fn on_leader_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
-        if LeaderLog::judge(log.start_position, self.log_end) == LeaderLog::Sufficient {
-            return Step::Finished(FetchResult::Unnecessary);
-        }
-        context.progress.begin();
+    fn on_leader_log(&mut self, log: Recording, context: &mut JoinContext<'_>) -> Step {
+        let has_all = |end| LeaderLog::judge(log.start_position, end) == LeaderLog::Sufficient;
         // A snapshot at position 0 comes before all entries of the log, and has no leadership term.
         // So the search accepts only later snapshots.
-        let position_min = log.start_position.max(Position(1));
+        let after = match self.need {
+            Need::IfPurged(end) if has_all(end) => return Step::Finished(FetchResult::Unnecessary),
+            Need::IfPurged(_) | Need::IfAny => Position(0),
+            Need::After(position) => position,
+        };
+        let position_min = log.start_position.max(Position(after.0.saturating_add(1)));
         let leader = self.leader.leader_member_id;
-        let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
+        let mut search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
+        self.is_optional = self.need == Need::IfAny && has_all(Some(Position(0)));
+        match self.is_optional {
+            // A cluster without a snapshot must not wait for a member that is down.
+            true => search.ask_only_first(),
+            false => context.progress.begin(),
+        }
         Step::FindSnapshot(Box::new((log, search)))
     }
 }
@@ -295,32 +352,42 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
 }
 
 impl Copying {
-    fn advance(mut self: Box<Self>, context: &mut JoinContext<'_>, now: Now) -> Step {
-        match self.poll(context, now) {
-            Ok(None) => Step::Copy(self),
-            Ok(Some(change)) => {
-                self.archive.close();
-                Step::Sync(Box::new((change, Step::Finished(FetchResult::Fetched))))
-            }
-            Err(error) => self.abort(FetchResult::Failed(error)),
-        }
-    }
-
-    /// Once the copy is complete, returns the change with which the journal describes it.
-    fn poll(
-        &mut self,
+    fn advance(
+        mut self: Box<Self>,
+        is_tried: bool,
         context: &mut JoinContext<'_>,
         now: Now,
-    ) -> Result<Option<SlotWriter>, JoinError> {
-        let _ = self.archive.poll(now)?;
-        let Some((log, snapshots)) = self.copy.poll(context, &mut self.archive, now)? else {
-            return Ok(None);
+    ) -> Step {
+        let (log, snapshots) = match self.poll(context, now) {
+            Ok(None) => return Step::Copy(self),
+            Ok(Some(copies)) => copies,
+            Err(error) => return self.abort(FetchResult::Failed(error)),
         };
         let progress = &mut *context.progress;
         progress.bytes_copied = progress.bytes_total;
         let (terms, source) = (std::mem::take(&mut self.terms), progress.source);
-        let fetched = Some(FetchedSnapshot { source, log, terms, snapshots });
-        Ok(Some(context.journal.begin_store(&Journal { fetched, ..self.journal.clone() })))
+        let fetched = FetchedSnapshot { source, log, terms, snapshots, is_tried };
+        match is_tried {
+            true => Step::Try(Box::new(Trial { copying: self, fetched, result: None })),
+            false => self.complete(fetched, context),
+        }
+    }
+
+    fn poll(
+        &mut self,
+        context: &mut JoinContext<'_>,
+        now: Now,
+    ) -> Result<Option<(RecordingId, Vec<SnapshotEntry>)>, JoinError> {
+        let _ = self.archive.poll(now)?;
+        self.copy.poll(context, &mut self.archive, now)
+    }
+
+    /// Describes the copy in the journal, so that the next start installs it.
+    fn complete(mut self: Box<Self>, fetched: FetchedSnapshot, context: &JoinContext<'_>) -> Step {
+        self.journal.fetched = Some(fetched);
+        self.archive.close();
+        let change = context.journal.begin_store(&self.journal);
+        Step::Sync(Box::new((change, Step::Finished(FetchResult::Fetched))))
     }
 
     fn abort(self: Box<Self>, result: FetchResult) -> Step {
@@ -328,6 +395,19 @@ impl Copying {
         copy.stop(&mut archive);
         let listing = Listing::begin(&mut archive);
         Step::Clean(Box::new(Cleaning { archive, journal, listing, deletions: None, result }))
+    }
+}
+
+impl Trial {
+    fn advance(mut self: Box<Self>, context: &JoinContext<'_>, now: Now) -> Step {
+        let (member, position) = (context.progress.source, context.progress.position);
+        let error = match (self.copying.archive.poll(now), self.result.take()) {
+            (Ok(_), None) => return Step::Try(self),
+            (Ok(_), Some(Ok(()))) => return self.copying.complete(self.fetched, context),
+            (Ok(_), Some(Err(cause))) => JoinError::Unfit { member, position, cause },
+            (Err(error), _) => error.into(),
+        };
+        self.copying.abort(FetchResult::Failed(error))
     }
 }
 

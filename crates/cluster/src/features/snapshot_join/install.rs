@@ -53,7 +53,9 @@ pub(crate) fn install(
         return Ok(false);
     };
     let (stored, _) = directory.recovery(settings.consensus.service_count, None);
-    let steps = stored_log(&stored, log).install((term, position), storage_rules());
+    let install =
+        if fetched.is_tried { StoredLog::install_over_unusable } else { StoredLog::install };
+    let steps = install(&stored_log(&stored, log), (term, position), storage_rules());
     let is_installed = directory.recording_id() == Some(fetched.log);
     if is_installed || steps.is_empty() {
         return Ok(false);

@@ -1,5 +1,6 @@
 //! Joins the cluster from a snapshot of another member, if this member's log ends before the
-//! leader's log begins (docs/operating/membership.md).
+//! leader's log begins (docs/operating/membership.md). A typed service also joins in this way if
+//! the member has no log, or if the program lacks the rules of the log (`later.rs`).
 //!
 //! ```text
 //! fetch:    ask the leader's archive where the log begins
@@ -20,6 +21,7 @@ mod copy;
 mod feature;
 mod fetch;
 mod install;
+mod later;
 mod leftovers;
 mod log_seed;
 mod progress;
@@ -35,7 +37,7 @@ use consensus::{Introduction, LeadershipTermId, MemberId};
 use wire::position::{Position, StreamId};
 
 pub(super) use feature::Join;
-pub(crate) use fetch::{Fetch, FetchResult};
+pub(crate) use fetch::{Fetch, FetchResult, Need};
 pub(crate) use install::{install, usable_log_end};
 pub(crate) use leftovers::{Deletions, Listing, leftovers};
 pub(crate) use progress::Progress;
@@ -89,6 +91,8 @@ pub(crate) enum JoinError {
         log_start.0
     )]
     NoSnapshot { log_start: Position, reasons: String },
+    #[error("the snapshot of member {} at {} does not load either: {cause}", member.0, position.0)]
+    Unfit { member: MemberId, position: Position, cause: String },
     #[error("the leader has not sent its leadership terms in time")]
     NoTerms,
     #[error(

@@ -18,7 +18,7 @@ use super::error::StartError;
 use super::joining::Resources;
 use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::features::snapshot_join::{
-    Deletions, Fetch, FetchResult, JoinContext, JoinFailed, LeaderSearch, Listing, install,
+    Deletions, Fetch, FetchResult, JoinContext, JoinFailed, LeaderSearch, Listing, Need, install,
     leftovers, usable_log_end,
 };
 use crate::files::join_journal::{Journal, JournalFile};
@@ -65,6 +65,13 @@ impl ConsensusModule {
     pub fn has_joined_from_snapshot(&self) -> bool {
         let Stage::Running(module) = &self.stage else { return false };
         module.features.snapshot_join.progress.phase == JoinPhase::Installed
+    }
+
+    /// Lets a member without a log join from the newest snapshot, even if the leader has the whole
+    /// log. Call this before the first pass.
+    #[doc(hidden)]
+    pub const fn prefer_snapshot_to_log(&mut self) {
+        self.prefers_snapshot = true;
     }
 
     /// Called when the recording of the log is known and has stopped.
@@ -116,7 +123,9 @@ impl ConsensusModule {
         let next = match stage.step {
             _ if is_writing => Next::Continue,
             Step::List(..) | Step::Delete(_) => stage.complete_journal(&self.config, now)?,
-            Step::Search(_) | Step::Fetch(_) => stage.fetch(&self.config, now),
+            Step::Search(_) | Step::Fetch(_) => {
+                stage.fetch(&self.config, self.prefers_snapshot, now)
+            }
         };
         stage.resources.startup.progress.publish(&stage.resources.client.handle());
         if matches!(next, Next::Continue) {
@@ -212,7 +221,7 @@ impl SnapshotJoin {
     }
 
     /// Advances the search for the leader, and the fetch that follows it.
-    fn fetch(&mut self, config: &Config, now: Now) -> Next {
+    fn fetch(&mut self, config: &Config, prefers_snapshot: bool, now: Now) -> Next {
         let Self { resources, recording, journal, introduction, step, .. } = self;
         let StartupContext { directory, settings, archive, progress, fetch_attempts, .. } =
             &mut resources.startup;
@@ -232,7 +241,9 @@ impl SnapshotJoin {
                 let Some(leader) = search.poll(context, now) else { return Next::Continue };
                 let log_end = usable_log_end(directory, recording.as_ref(), settings);
                 if let Some(leader) = leader.filter(|it| log_end < Some(it.log_position)) {
-                    *step = Step::Fetch(Fetch::new(leader, log_end, *fetch_attempts));
+                    let is_any_wanted = prefers_snapshot && recording.is_none();
+                    let need = if is_any_wanted { Need::IfAny } else { Need::IfPurged(log_end) };
+                    *step = Step::Fetch(Fetch::new(leader, need, *fetch_attempts));
                     return Next::Continue;
                 }
                 FetchResult::Unnecessary
