@@ -43,6 +43,8 @@ impl Service for Ledger {
     type Query = Query;
     /// The balance of the account.
     type Answer = Result<u64, Refusal>;
+    /// Raise this when an edit changes the state's types, or what a command does.
+    const RULES: u32 = 1;
 
     /// This must not panic: the command is in the log, so it would end every member.
     fn execute(&mut self, _: &mut Context<'_, Self>, command: Command) -> Self::Answer {
