@@ -49,9 +49,9 @@ impl Api {
             paths.iter().min_by_key(rank).cloned().unwrap_or_default()
         };
         let names = paths.iter().map(|(origin, paths)| (*origin, name(origin, paths))).collect();
-        let mut reader = Reader { crates, names, api: Self::default() };
+        let mut reader = Reader { crates, names, parameters: Vec::new(), api: Self::default() };
         paths.iter().for_each(|(origin, paths)| reader.read_item(origin, paths));
-        crates.impls().for_each(|item| reader.read_impl(item));
+        crates.impls().for_each(|item| reader.within(item, |it| it.read_impl(item)));
         reader.api
     }
 
@@ -82,10 +82,22 @@ impl Api {
 struct Reader<'a> {
     crates: &'a Crates,
     names: BTreeMap<&'a Origin, String>,
+    /// The names of the type parameters that are in scope. Signatures have their indexes instead.
+    parameters: Vec<Value>,
     api: Api,
 }
 
 impl Reader<'_> {
+    /// Calls `read` while the type parameters of `item` are in scope.
+    fn within(&mut self, item: Item<'_>, read: impl FnOnce(&mut Self)) {
+        let outer_count = self.parameters.len();
+        let all = list(&item.inner().1["generics"]["params"]).iter();
+        let types = all.filter(|it| it["kind"]["type"]["is_synthetic"] == false);
+        self.parameters.extend(types.map(|it| it["name"].clone()));
+        read(self);
+        self.parameters.truncate(outer_count);
+    }
+
     fn add(&mut self, item: &str, subject: String, signature: &Value) {
         self.api.facts.entry(subject).or_default().insert(signature.to_string(), item.to_string());
     }
@@ -107,7 +119,7 @@ impl Reader<'_> {
             }
         }
         if let Some(item) = item.filter(|_| *namespace == Namespace::Type) {
-            self.read_type(&name, item);
+            self.within(item, |it| it.read_type(&name, item));
         }
     }
 
@@ -115,7 +127,8 @@ impl Reader<'_> {
     fn read_value(&mut self, name: &str, subject: String, item: Item<'_>, header: &Value) {
         let (kind, inner) = item.inner();
         let keys = ["sig", "generics", "type", "bounds", "is_mutable"];
-        let parts = keys.map(|key| self.normalize(item.home, &inner[key]));
+        let mut parts = Vec::new();
+        self.within(item, |it| parts.extend(keys.map(|key| it.normalize(item.home, &inner[key]))));
         let qualifiers = ["is_unsafe", "is_async", "abi"].map(|key| &inner["header"][key]);
         if inner["header"]["is_const"] == true {
             self.add(name, format!("the `const` of {subject}"), header);
@@ -225,7 +238,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Replaces ids with names, and removes the names of arguments.
+    /// Replaces ids with names, and removes the names of arguments and type parameters.
     fn normalize(&self, home: &Crate, json: &Value) -> Value {
         match json {
             Value::Array(values) => values.iter().map(|it| self.normalize(home, it)).collect(),
@@ -242,7 +255,13 @@ impl Reader<'_> {
             // The parameter behind an `impl Trait`, whose name is the text of the source.
             Value::Object(_) if json["kind"]["type"]["is_synthetic"] == true => Value::Null,
             Value::Object(map) => {
-                map.iter().map(|(key, it)| (key.clone(), self.normalize(home, it))).collect()
+                let name_key = if map.contains_key("kind") { "name" } else { "generic" };
+                let normalize = |key, value| match self.parameters.iter().position(|it| it == value)
+                {
+                    Some(index) if key == name_key => json!(index),
+                    _ => self.normalize(home, value),
+                };
+                map.iter().map(|(key, it)| (key.clone(), normalize(key, it))).collect()
             }
             _ => json.clone(),
         }

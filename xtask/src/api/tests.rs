@@ -50,6 +50,7 @@ const BREAKING: &[[&str; 3]] = &[
     ["pub fn f(_: u8) {}", "pub fn f(_: u16) {}", "the path @f has changed"],
     ["pub fn f() {}", "pub unsafe fn f() {}", "the path @f has changed"],
     ["pub fn f(_: impl Send) {}", "pub fn f(_: impl Sync) {}", "the path @f has changed"],
+    ["pub fn f<A, B>(_: A) {}", "pub fn f<B, A>(_: A) {}", "the path @f has changed"],
     ["pub const fn f() {}", "pub fn f() {}", "the `const` of the path @f is gone"],
     ["pub const C: u8 = 1;", "pub const C: i8 = 1;", "the path @C has changed"],
     ["pub type A = Vec<u8>;", "pub type A = Vec<i8>;", "the declaration of @A has changed"],
@@ -91,6 +92,10 @@ const BREAKING: &[[&str; 3]] = &[
 const COMPATIBLE: &[[&str; 2]] = &[
     ["", "pub fn f() {} pub struct S;"],
     ["pub fn f(a: u8) {}", "pub const fn f(b: u8) {}"],
+    [
+        "pub struct S<K>(pub K); impl<K: Ord> S<K> { pub fn f<V>(_: K, _: V) {} }",
+        "pub struct S<T>(pub T); impl<T: Ord> S<T> { pub fn f<U>(_: T, _: U) {} }",
+    ],
     ["pub fn f() {}", "#[doc(hidden)] pub fn f() {}"],
     ["pub struct S { a: u8 }", "#[derive(Clone)] pub struct S { c: i8, pub b: u8 }"],
     ["#[non_exhaustive] pub struct S {}", "#[non_exhaustive] pub struct S { pub b: u8 }"],
