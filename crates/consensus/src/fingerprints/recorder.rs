@@ -258,6 +258,14 @@ impl Recorder {
         term.end.0 = position;
     }
 
+    /// An entry from `begin` to `end` requests a snapshot, a suspension or its end. It changes no
+    /// state. A marker after it would let an idle log grow, so that the next snapshot became due.
+    pub(crate) fn on_action(&mut self, begin: Position, end: Position) {
+        if let Some(round) = self.term.round.as_mut().filter(|it| it.quiet_end == begin) {
+            round.quiet_end = end;
+        }
+    }
+
     const fn is_complete(&self, round: &Round) -> bool {
         round.next_service_id == self.votes.service_count
     }

@@ -34,6 +34,9 @@ fn append(
 ) -> Result<Position, BackPressure> {
     match perform(action) {
         Outcome::Appended(position) => {
+            if matches!(action, LogAction::ClusterAction { .. }) {
+                ctx.fingerprints.on_action(ctx.log.published, position);
+            }
             ctx.log.on_append(position, timestamp);
             Ok(position)
         }

@@ -98,6 +98,15 @@ fn an_idle_log_gets_no_marker_and_a_busy_one_gets_one_each_second() {
 }
 
 #[test]
+fn no_marker_follows_the_snapshot_of_an_idle_log() {
+    let mut leader = Leader::new();
+    leader.hear(&[(0, A, 1), (1, A, 1)]).drain(Intent::Serve);
+    let (begin, end) = (leader.end, leader.pass(0, 1).end);
+    leader.recorder.on_action(begin, end);
+    assert_eq!(leader.pass(60_000, 0).drain(Intent::Serve), []);
+}
+
+#[test]
 fn a_marker_follows_soon_after_the_last_event_of_a_burst() {
     let mut leader = Leader::new();
     leader.hear(&[(0, A, 1), (1, A, 1)]).drain(Intent::Serve);
