@@ -24,10 +24,10 @@ pub(super) fn split_name(record: &[u8]) -> Option<(&str, &[u8])> {
     Some((str::from_utf8(name).ok()?, &rest[1..]))
 }
 
-/// With `has_variants`, it also tells apart the variants of untagged enums.
+/// With `has_variants`, it also tells apart the variants of untagged enums, and names of fields.
 pub(super) fn hash_fields(fields: &[(&str, &dyn Stored)], has_variants: bool) -> u64 {
     let hashes = fields.iter().map(|(name, field)| match has_variants {
-        true => hash_of(&(name, field.state_hash(), field.variants_hash())),
+        true => hash_of(&(name, field.state_hash(), field.variants_hash(), field.names_hash())),
         false => hash_of(&(name, field.state_hash())),
     });
     hashes.fold(0, u64::wrapping_add)

@@ -33,7 +33,18 @@ impl Variants {
 #[derive(Default)]
 struct Walker {
     hasher: StateHasher,
+    /// Of the names of fields, in their order.
+    names: u64,
     has_skipped: bool,
+}
+
+impl Walker {
+    /// Names are constants, so the compiler can compute this for a whole struct.
+    #[inline]
+    fn add_name(&mut self, name: Name) {
+        let add = |hash: u64, word: u64| hash.wrapping_mul(0x0100_0000_01b3).wrapping_add(word);
+        self.names = add(self.names, name.bytes().map(u64::from).fold(1, add));
+    }
 }
 
 /// # Panics
@@ -41,6 +52,14 @@ struct Walker {
 #[inline]
 pub(crate) fn hash_of(value: &impl Serialize) -> u64 {
     try_hash_of(value).expect("serde can represent each value of the state")
+}
+
+/// The result of [`hash_of`], and a hash of the names of the fields that a snapshot would have.
+#[inline]
+pub(crate) fn hash_and_names_of(value: &impl Serialize) -> (u64, u64) {
+    let mut walker = Walker::default();
+    value.serialize(&mut walker).expect("serde can represent each value of the state");
+    (walker.hasher.finish(), walker.names)
 }
 
 #[inline]
@@ -147,13 +166,14 @@ impl ser::Serializer for &mut Walker {
 }
 
 macro_rules! compounds {
-    ($($name:ident: $($method:ident($($key:ty)?))+ $(, $skip:ident)?;)*) => {$(
+    ($($name:ident: $($method:ident($($key:ident)?))+ $(, $skip:ident)?;)*) => {$(
         impl ser::$name for &mut Walker {
             type Ok = ();
             type Error = Error;
 
             $(#[inline]
-            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Done {
+            fn $method<T: Serialize + ?Sized>(&mut self, $($key: Name,)? value: &T) -> Done {
+                $(self.add_name($key);)?
                 value.serialize(&mut **self)
             })+
 
@@ -175,10 +195,10 @@ compounds! {
     SerializeSeq: serialize_element();
     SerializeMap: serialize_key() serialize_value();
     SerializeTuple: serialize_element();
-    SerializeStruct: serialize_field(Name), skip_field;
+    SerializeStruct: serialize_field(name), skip_field;
     SerializeTupleStruct: serialize_field();
     SerializeTupleVariant: serialize_field();
-    SerializeStructVariant: serialize_field(Name), skip_field;
+    SerializeStructVariant: serialize_field(name), skip_field;
 }
 
 #[cfg(test)]

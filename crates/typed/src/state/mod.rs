@@ -64,6 +64,10 @@ pub trait Stored: Any {
     /// Tells apart the variants of untagged enums, which `state_hash` cannot. 0 without any.
     fn variants_hash(&self) -> u64;
 
+    /// Tells apart equal values whose fields have other names. A program could not load the
+    /// snapshots of one that has renamed a field.
+    fn names_hash(&self) -> u64;
+
     /// Whether this is an empty table, list, map or text, or `None`.
     fn is_empty_value(&self) -> bool;
 
@@ -121,6 +125,10 @@ impl<T: Data> Stored for T {
 
     fn variants_hash(&self) -> u64 {
         hash::Variants::of(self)
+    }
+
+    fn names_hash(&self) -> u64 {
+        hash::hash_and_names_of(self).1
     }
 
     fn is_empty_value(&self) -> bool {

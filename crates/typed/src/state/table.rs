@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use std::collections::btree_map::{self, BTreeMap, Entry};
 use std::ops::{Bound, Deref};
 
-use super::hash::{Variants, hash_of};
+use super::hash::{Variants, hash_and_names_of, hash_of};
 use super::pack::{self, Head};
 use super::record::{Cursor, append, encoded, is_same};
 use super::{Part, Records, Stored, Unfit, swap};
@@ -119,17 +119,19 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     }
 }
 
-/// See [`Stored::state_hash`] and [`Stored::variants_hash`].
+/// See [`Stored::state_hash`], [`Stored::variants_hash`] and [`Stored::names_hash`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Hashes {
     state: u64,
     variants: u64,
+    names: u64,
 }
 
 impl Hashes {
     #[inline]
     fn of_key(key: &impl Data) -> Self {
-        Self { state: hash_of(key), variants: Variants::of(key) }
+        let (state, names) = hash_and_names_of(key);
+        Self { state, variants: Variants::of(key), names }
     }
 
     #[inline]
@@ -138,7 +140,8 @@ impl Hashes {
             (0, 0) => 0,
             both => hash_of(&(key.state, both)),
         };
-        Self { state: hash_of(&(key.state, value)), variants }
+        let (state, names) = hash_and_names_of(&(key.state, value));
+        Self { state, variants, names: names.wrapping_add(key.names.rotate_left(1)) }
     }
 
     #[inline]
@@ -146,6 +149,7 @@ impl Hashes {
         let row = Self::of_row(key, value);
         self.state = self.state.wrapping_add(row.state);
         self.variants = self.variants.wrapping_add(row.variants);
+        self.names = self.names.wrapping_add(row.names);
     }
 
     #[inline]
@@ -153,6 +157,7 @@ impl Hashes {
         let row = Self::of_row(key, value);
         self.state = self.state.wrapping_sub(row.state);
         self.variants = self.variants.wrapping_sub(row.variants);
+        self.names = self.names.wrapping_sub(row.names);
     }
 
     #[inline]
@@ -287,6 +292,10 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
 
     fn variants_hash(&self) -> u64 {
         self.sum.variants
+    }
+
+    fn names_hash(&self) -> u64 {
+        self.sum.names
     }
 
     fn is_empty_value(&self) -> bool {

@@ -62,6 +62,10 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
         self.deadlines.variants_hash()
     }
 
+    fn names_hash(&self) -> u64 {
+        self.deadlines.names_hash()
+    }
+
     fn is_empty_value(&self) -> bool {
         self.deadlines.is_empty()
     }

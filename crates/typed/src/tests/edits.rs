@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::Deserialize;
 
 use super::{converted, data, table};
-use crate::{Data, Table, Unfit};
+use crate::{Data, Stored, Table, Unfit};
 
 fn convert<New: Data>(old: impl Data, dropped: &[&str]) -> Result<New, Unfit> {
     converted::<Table<u64, New>>(&table(old), dropped).map(|mut it| it.remove(&7).unwrap())
@@ -51,6 +51,17 @@ const fn is_zero(number: &u32) -> bool {
 
 fn order() -> Order {
     Order { seats: 2, code: Some("a".into()) }
+}
+
+#[test]
+fn only_the_hash_of_names_shows_a_renamed_field() {
+    let renamed = || Renamed { seats: order().seats, confirmation: order().code };
+    let tables = (table(order()), table(renamed()));
+    let pairs: [[&dyn Stored; 2]; 2] = [[&order(), &renamed()], [&tables.0, &tables.1]];
+    for [one, other] in pairs {
+        assert_eq!(one.state_hash(), other.state_hash());
+        assert_ne!(one.names_hash(), other.names_hash());
+    }
 }
 
 #[test]

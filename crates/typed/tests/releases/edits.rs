@@ -116,6 +116,7 @@ fn an_edit_leads_to_the_same_state_or_to_a_refusal() {
         assert!(!outcomes.contains(&(name, HigherRulesWithoutShutdown, true)), "{name}");
     }
     assert!(outcomes.contains(&("stricter", SameRulesFromLog, false)));
+    assert!(outcomes.contains(&("field_renamed", SameRulesFromLog, false)));
     assert!(outcomes.contains(&("field_renamed", SameRulesFromSnapshot, false)));
     assert!(
         !outcomes.iter().any(|it| it.0 == "first" && it.1 < HigherRulesWithoutShutdown && !it.2)
