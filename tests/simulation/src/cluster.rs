@@ -18,7 +18,9 @@
 //!   (I-10);
 //! - each member votes for one candidate per term (I-12);
 //! - queries are linearizable (I-31), and reports arrive once and in order (I-32);
-//! - snapshots (I-15) and states of services (I-19) at equal positions are equal.
+//! - snapshots (I-15) and states of services (I-19) at equal positions are equal;
+//! - in runs with a typed service and its releases, nothing that a client has seen is contradicted
+//!   later (I-50), and only members with a wrong program end (I-51).
 //!
 //! After faults have ended, a leader must appear, all messages of living clients must be answered,
 //! all timers must fire, and all members must have the same log and state (I-20). After that there
@@ -68,8 +70,10 @@ mod scenario;
 mod second_service;
 mod service;
 mod service_faults;
+mod shop;
 mod simulation;
 mod state_hashes;
+mod stray_service;
 mod totals;
 mod transfers;
 mod user_events;

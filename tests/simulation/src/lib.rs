@@ -11,6 +11,10 @@
 
 #![forbid(unsafe_code)]
 
+// The derive macros of typed services name `::coracle::typed`.
+extern crate self as coracle;
+use typed;
+
 pub mod cluster;
 mod counters;
 pub mod crash_images;

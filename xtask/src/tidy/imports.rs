@@ -15,7 +15,7 @@ struct Crate {
 /// The lowest crates. Tests of all crates above layer 2 may use them.
 const LOWEST: [&str; 3] = ["wire", "memory", "runtime"];
 /// The crates of layers 0 to 6, except `os`.
-const LAYERS_0_TO_6: [&str; 15] = [
+const LAYERS_0_TO_6: [&str; 17] = [
     "security",
     "wire",
     "memory",
@@ -28,6 +28,8 @@ const LAYERS_0_TO_6: [&str; 15] = [
     "cluster",
     "cluster-service",
     "cluster-client",
+    "derive",
+    "typed",
     "node",
     "order-book",
     "sim",

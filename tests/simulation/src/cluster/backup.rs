@@ -44,7 +44,10 @@ impl SimulationRun {
             let cause = halt.to_string();
             self.log(format_args!("the backup ends: {cause}"));
             // A standby cannot continue if the members have purged log that it has not copied.
-            if !cause.contains("Restart the standby") && !self.plan.is_hostile {
+            let is_standby = self.plan.backup == Some(BackupKind::Standby);
+            let is_explained = cause.contains("Restart the standby")
+                || is_standby && self.judge_exit(self.plan.members, &cause)?;
+            if !is_explained && !self.plan.is_hostile {
                 return Err(self.failure(format!("I-33: the backup ends: {cause}")));
             }
             self.backup.iter_mut().for_each(|backup| backup.last_exit = Some(cause.clone()));

@@ -20,6 +20,7 @@ use super::oracle::{Oracle, Phase};
 use super::plan::Plan;
 use super::queries::Reader;
 use super::reports::Recipient;
+use super::shop::Customer;
 use crate::lock;
 
 /// Maximum number of unanswered messages of a client.
@@ -40,6 +41,7 @@ struct ConnectedClient {
     messages: ExactlyOnce,
     readers: Vec<Reader>,
     consumers: Option<Consumers>,
+    customer: Option<Customer>,
     recipient: Option<Recipient>,
     /// Number of the next message, counted from 1.
     next_number: i64,
@@ -70,6 +72,8 @@ pub(super) struct ClientProcess {
     secret: &'static [u8],
     sends_queries: bool,
     consumes: bool,
+    /// The id of the shop among the services, if this process has its customer.
+    shop_id: Option<i32>,
     /// How often the client submits messages on average, per second.
     rate: u64,
     oracle: Arc<Mutex<Oracle>>,
@@ -105,6 +109,7 @@ impl ClientProcess {
             secret: plan.secret(),
             sends_queries: is_first && plan.has_queries,
             consumes: is_first && plan.has_feed,
+            shop_id: i32::try_from(plan.services).ok().filter(|_| is_first && plan.has_shop),
             rate: plan.rate,
             oracle,
             state: ClientState::Disconnected { until: Nanos(0) },
@@ -122,6 +127,10 @@ impl ClientProcess {
         let consumers = self
             .consumes
             .then(|| Consumers::connect((&self.config, self.secret), client.handle(), now));
+        let customer = self.shop_id.map(|id| {
+            let (access, oracle) = ((&self.config, self.secret), &mut lock(&self.oracle));
+            Customer::connect(access, (id, client.handle()), oracle, now)
+        });
         let credentials = Box::new(FixedCredentials(self.secret.to_vec()));
         let cluster = ClusterClient::connect(self.config.clone(), credentials, client, now);
         let process = self.rng.next_i64();
@@ -134,6 +143,7 @@ impl ClientProcess {
             messages: ExactlyOnce::new(cluster, options),
             readers,
             consumers,
+            customer,
             recipient: lock(&self.oracle).has_reports.then(|| Recipient::new(name)),
             next_number: 1,
             next_submit: now.mono,
@@ -180,6 +190,9 @@ impl ClientProcess {
         }
         if let Some(consumers) = &mut connected.consumers {
             work = work.and(consumers.poll(oracle, &mut self.rng, now)?);
+        }
+        if let Some(customer) = &mut connected.customer {
+            work = work.and(customer.poll(oracle, now)?);
         }
         for reader in &mut connected.readers {
             work = work.and(reader.poll(oracle, &mut self.rng, now)?);

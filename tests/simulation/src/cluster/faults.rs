@@ -86,6 +86,9 @@ impl SimulationRun {
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),
+            FaultKind::Activate => self.activate(),
+            FaultKind::FragileRow => self.add_fragile_row(event.number, member, rng),
+            _ if FaultKind::SHOP_EVENTS.contains(&kind) => self.releases.due.push_back(event),
             _ if FaultKind::LASTING.contains(&kind) => return self.draw_lasting_fault(kind, rng),
             _ => return self.make_mistake(kind, member, rng),
         }
@@ -235,12 +238,17 @@ impl SimulationRun {
         if self.plan.sync == archive::config::SyncLevel::None || rng.chance(0.5) {
             return self.kill_all(rng);
         }
+        self.cut_all_power(1_500, rng);
+    }
+
+    /// Cuts the power of all members. Each restarts after at most `down_time_max_ms`.
+    pub(super) fn cut_all_power(&mut self, down_time_max_ms: u64, rng: &mut Rng) {
         // Disk faults end first. Otherwise a disk that ignores syncs would lose data in this power
         // cut. After the restart, its member could form a majority with others that never had this
         // data, and elect a leader without it.
         (0..self.members.len()).for_each(|member| self.repair(member));
         self.count_fault(FaultKind::Outage);
-        (0..self.members.len()).for_each(|member| self.cut_power(member, 1_500, rng));
+        (0..self.members.len()).for_each(|member| self.cut_power(member, down_time_max_ms, rng));
     }
 
     /// Pauses a member, one of its agents, or its whole host. A pause of the host also stops the

@@ -11,6 +11,7 @@ use wire::counters::table::service::{FEED_GAPS, FEED_OLDEST};
 
 use super::node::DRIVER_DIRECTORY;
 use super::oracle::{Oracle, Phase};
+use super::shop::Sales;
 use super::simulation::SimulationRun;
 use crate::{counters, lock};
 
@@ -85,6 +86,7 @@ impl Oracle {
     pub(super) fn on_fork(&mut self) {
         let count = self.event_count();
         self.feed.iter_mut().for_each(|feed| feed.discarded = count);
+        self.sales.iter_mut().for_each(Sales::on_fork);
     }
 
     fn may_begin_at(&self, oldest: u64) -> bool {

@@ -73,6 +73,16 @@ named! {
         FeedUncommitted: "feed-uncommitted",
         /// A service looks for an idempotency key only among the last few.
         KeyForgotten: "key-forgotten",
+        /// The leader's own hash becomes a fingerprint, without a quorum that agrees.
+        FingerprintOfLeader: "fingerprint-of-leader",
+        /// Answers leave at once although the members run different builds.
+        AnswersWhileBuildsDiffer: "answers-while-builds-differ",
+        /// Members with another build confirm commands that were answered at once.
+        TailUnwitnessed: "tail-unwitnessed",
+        /// A snapshot of a typed service counts although it was not read back.
+        SnapshotNotReadBack: "snapshot-not-read-back",
+        /// A switch takes place although its migration was not tried on a copy.
+        MigrationNotRehearsed: "migration-not-rehearsed",
     }
 }
 

@@ -210,6 +210,7 @@ impl SimulationRun {
             FaultKind::OtherState => {
                 let faults = &mut lock(&self.oracle).service_faults;
                 faults.had_other_state |= faults.other_states.insert(member);
+                faults.last_event_of_other_states = None;
                 "from its next hash on".to_string()
             }
             FaultKind::OneNeighbour => self.leave_one_neighbour(member, rng)?,

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cluster::retention::config::SnapshotConfig;
 use runtime::Ports;
 use wire::counters::{CounterTypeId, SystemCounter};
 
-use super::node::DRIVER_DIRECTORY;
+use super::node::{CoreView, DRIVER_DIRECTORY};
+use super::simulation::SimulationRun;
 use crate::counters;
 
 /// The driver of a member may gain this many log buffers, and this many counters of each type.
@@ -16,10 +18,10 @@ const GROWTH_MAX: usize = 2;
 /// Extra growth that is allowed if members take or remove snapshots automatically. Such a member
 /// opens a second session with its archive, which adds two subscriber position counters. A follower
 /// adds a third one when it takes a snapshot without the other members.
-pub(super) const RETENTION_GROWTH: usize = 3;
+const RETENTION_GROWTH: usize = 3;
 /// Extra growth that is allowed if clients send queries. After the first query, consensus module
-/// and service keep a stream in each direction.
-pub(super) const QUERY_GROWTH: usize = 2;
+/// and service keep a stream in each direction. The shop has such streams of its own.
+const QUERY_GROWTH: usize = 2;
 
 /// Counters and log buffers that a driver has at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,5 +101,52 @@ impl DriverResources {
             return Some(format!("counters {:?}", added.collect::<Vec<_>>()));
         }
         (later.logs.len() > self.logs.len()).then(|| format!("log buffers {:?}", later.logs))
+    }
+}
+
+impl SimulationRun {
+    /// Sets `member_baseline` when all members have completed an election for the first time.
+    pub(super) fn record_member_baseline(&mut self) {
+        let is_active = |view: &CoreView| view.is_election_closed();
+        if self.member_baseline.is_some() || !self.checker.views().iter().all(is_active) {
+            return;
+        }
+        let mut maxima = DriverResources::default();
+        for member in 0..self.members.len() {
+            maxima.keep_maximum(&self.member_resources(member));
+        }
+        self.member_baseline = Some(maxima);
+    }
+
+    fn member_resources(&self, member: usize) -> DriverResources {
+        DriverResources::read(&self.world.ports(self.members[member].observer))
+    }
+
+    /// Describes the first member whose driver has gained too many resources compared with
+    /// `member_baseline`. Returns `None` if there is no such member.
+    pub(super) fn find_member_leak(&self) -> Option<String> {
+        let baseline = self.member_baseline.as_ref()?;
+        let has_retention = self.plan.snapshots != SnapshotConfig::default();
+        let allowance = if has_retention { RETENTION_GROWTH } else { 0 }
+            + if self.plan.has_queries || self.plan.has_feed { QUERY_GROWTH } else { 0 }
+            + if self.plan.has_shop { QUERY_GROWTH } else { 0 };
+        (0..self.members.len()).find_map(|member| {
+            let leak = baseline.find_member_leak(&self.member_resources(member), allowance)?;
+            Some(format!("member {member}: {leak}"))
+        })
+    }
+
+    /// Describes the first host of clients whose driver holds more resources than before there were
+    /// clients. Returns `None` if there is no such host.
+    pub(super) fn find_client_leak(&self) -> Option<String> {
+        (0..self.client_hosts.len()).find_map(|index| {
+            let leak = self.client_baselines[index]
+                .find_client_leak(&self.client_host_resources(index))?;
+            Some(format!("client host {index} keeps {leak}"))
+        })
+    }
+
+    pub(super) fn client_host_resources(&self, index: usize) -> DriverResources {
+        DriverResources::read(&self.world.ports(self.client_observers[index]))
     }
 }

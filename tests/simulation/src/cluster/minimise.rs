@@ -161,6 +161,7 @@ impl Search {
         self.try_change(|it| it.plan.has_batches = false);
         self.try_change(|it| it.plan.has_nat = false);
         self.try_change(|it| it.plan.has_state_hashes = false);
+        self.try_change(|it| it.plan.has_shop = false);
         self.try_change(|it| it.plan.backup = None);
         self.try_change(|it| it.plan.tears_blocks = false);
         self.try_change(|it| it.plan.checksums = false);

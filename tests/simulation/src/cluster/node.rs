@@ -6,9 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use archive::checksum::Checksum;
 use cluster::{ConsensusModule, cluster_backup};
-use cluster_service::{
-    Cluster, ClusterSessionId, ClusteredService, Container, SnapshotWriter, Step,
-};
+use cluster_service::{ClusteredService, Container};
 use consensus::{Counters, ElectionState, ModuleState, Rules};
 use memory::buffer::AtomicBuffer;
 use memory::error_log::read_errors;
@@ -26,6 +24,8 @@ use super::oracle::Oracle;
 use super::plan::{BASE_PORT, Plan, Port};
 use super::second_service::SecondService;
 use super::service::HashChainService;
+use super::shop::ShopService;
+use super::stray_service::StrayService;
 use crate::lock;
 
 /// Directory of every driver on its host.
@@ -156,10 +156,15 @@ pub(super) fn launch(
     config.cluster.rules = rules;
     // During a pause of the whole process, the clock of a node advances by at most this time.
     let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
-    let (beside_node, client) = (config.services.split_off(1), config.client.clone());
+    let beside_node: Vec<_> = config.services.drain(1..plan.services).collect();
+    let client = config.client.clone();
     let service = Box::new(HashChainService::new(member, Arc::clone(&oracle)));
-    let services = if plan.has_service_process { Vec::new() } else { vec![service as _] };
-    config.services.truncate(services.len());
+    let mut services = vec![service as _];
+    services.extend(ShopService::installed(member, &oracle));
+    if plan.has_service_process {
+        services.remove(0);
+        config.services.remove(0);
+    }
     let mut parts = launch_node(config, services, ports, now)?;
     lock(&oracle).transfers.on_started(member, parts.module.close_handle());
     parts.observe_module(observer(member, view, Arc::clone(&oracle)));
@@ -209,29 +214,17 @@ pub(super) fn launch_outsider(
     Ok(Box::new(launch_node(node_config(plan, member, ports)?, services, ports, now)?.together()))
 }
 
-/// Launches a node whose services accept any snapshot and any log.
+/// Launches a node whose services accept the snapshots of any history.
 pub(super) fn launch_stray(
     plan: &Plan,
     member: usize,
     ports: &Ports,
     now: Now,
 ) -> Result<Box<dyn Agent>, String> {
-    struct Indifferent;
-    impl ClusteredService for Indifferent {
-        fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
-        fn on_session_message(
-            &mut self,
-            _: &mut Cluster<'_>,
-            _: Option<ClusterSessionId>,
-            _: &[u8],
-        ) {
-        }
-        fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
-            Step::Done
-        }
-    }
+    let stray = |id| Box::new(StrayService::new(id == 0 && plan.has_state_hashes)) as _;
+    let mut services: Vec<_> = (0..plan.services).map(stray).collect();
+    services.extend(plan.has_shop.then(ShopService::stray));
     let config = node_config(plan, member, ports)?;
-    let services = config.services.iter().map(|_| Box::new(Indifferent) as _).collect();
     Ok(Box::new(launch_node(config, services, ports, now)?.together()))
 }
 
@@ -251,10 +244,13 @@ pub(super) fn launch_backup(
     let endpoints: Vec<_> = (0..plan.members).map(endpoint).collect();
     let (endpoints, interval) = (endpoints.join(","), Nanos::from_secs(1));
     let service = Box::new(HashChainService::new(plan.members, Arc::clone(&oracle)));
+    let mut services = vec![service as _];
+    let is_standby = plan.backup == Some(BackupKind::Standby);
+    services.extend(is_standby.then(|| ShopService::installed(plan.members, &oracle)).flatten());
     let report = Box::new(move |text: &str| lock(&oracle).log(format_args!("backup: {text}")));
-    if plan.backup == Some(BackupKind::Standby) {
+    if is_standby {
         let source = (endpoints.as_str(), interval);
-        let standby = node::standby::launch(config, source, vec![service], report, ports, now);
+        let standby = node::standby::launch(config, source, services, report, ports, now);
         return Ok(Box::new(standby.map_err(|error| error.to_string())?));
     }
     let options = cluster_backup::Config {
@@ -368,7 +364,7 @@ fn config_for(
     let settings = Settings {
         aeron_directory: Some(DRIVER_DIRECTORY.into()),
         term_length: Some(plan.term_length),
-        services: vec![String::new(); plan.services],
+        services: vec![String::new(); plan.services + usize::from(plan.has_shop)],
         properties: properties.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
         ..Settings::new("/", i32::try_from(member).unwrap_or_default(), members)
     };

@@ -5,8 +5,8 @@
 //! restart. Each time, the event and the hash must equal the stored ones. So one list of events is
 //! enough for all members.
 //!
-//! Each member has a main service, and in some scenarios a second one. Only the main service talks
-//! to clients.
+//! Each member has a main service, and in some scenarios a second one, which does not talk to
+//! clients. The [shop](super::shop) has its own client and checks.
 //!
 //! A hostile run is one in which datagrams arrive with undetected bit flips. Ids such as I-6 name
 //! the invariants in docs/internals/invariants.md.
@@ -23,6 +23,7 @@ use super::node_thread::ServiceTimes;
 use super::queries::Queries;
 use super::reports::Reports;
 use super::service_faults::ServiceFaults;
+use super::shop::Sales;
 use super::totals::Totals;
 use super::transfers::Transfers;
 
@@ -115,6 +116,8 @@ pub(super) struct Oracle {
     /// `None` unless clients send requests with idempotency keys.
     pub(super) keyed: Option<Executions>,
     pub(super) keeps_few_keys: bool,
+    /// `None` unless the nodes run the shop.
+    pub(super) sales: Option<Sales>,
     /// The reports for each client name.
     pub(super) reports: BTreeMap<i64, Reports>,
     /// Whether the main service sends reports.
@@ -127,6 +130,8 @@ pub(super) struct Oracle {
     pub(super) principal: Option<&'static str>,
     /// Whether the main service has a state hash.
     pub(super) has_state_hashes: bool,
+    /// Whether it has none before its first answer.
+    pub(super) has_old_format: bool,
     /// The index of a standby's service in `members`.
     pub(super) standby: Option<usize>,
     /// The executed client messages, by the number of their event.
@@ -180,7 +185,9 @@ impl Oracle {
             feed: None,
             keyed: None,
             keeps_few_keys: false,
+            sales: None,
             has_state_hashes: false,
+            has_old_format: false,
             standby: None,
             executed_messages: BTreeMap::new(),
             fired_timers: BTreeSet::new(),
@@ -368,7 +375,7 @@ impl Oracle {
         self.events.push(applied);
     }
 
-    fn add_to_hash(&mut self, value: u64) {
+    pub(super) fn add_to_hash(&mut self, value: u64) {
         self.hash = (self.hash ^ value).wrapping_mul(0x0100_0000_01b3).rotate_left(23);
     }
 

@@ -189,6 +189,24 @@ named! {
         ChangeKeys: "change-keys",
         /// An operator asks for rules that all programs have, or not all.
         SwitchRules: "switch-rules",
+        /// All nodes get a new build of the shop with the same rules, one by one or at once.
+        NewBuild: "new-build",
+        /// One member, often the next leader, or the standby gets a program of the shop that has
+        /// another rule or a renamed field, but no higher `RULES`.
+        CarelessMember: "careless-member",
+        /// Most members get such a program.
+        CarelessMajority: "careless-majority",
+        /// All nodes get such a program, one by one.
+        CarelessRollout: "careless-rollout",
+        /// All nodes get such a program at once: after a stop, a kill or a power cut.
+        CarelessRestart: "careless-restart",
+        /// All nodes get a program with higher rules, and an operator asks for the switch. The
+        /// migration is sound, drops values, or fails.
+        Migration: "migration",
+        /// For a while, the shop has a row that no snapshot can restore.
+        FragileRow: "fragile-row",
+        /// An operator activates the newest format.
+        Activate: "activate",
     }
 }
 
@@ -217,6 +235,18 @@ impl FaultKind {
         Self::DistantFollower,
         Self::ChangeKeys,
         Self::SwitchRules,
+        Self::Activate,
+    ];
+
+    /// User events that need the shop. The careless releases come first.
+    pub const SHOP_EVENTS: &[Self] = &[
+        Self::CarelessMember,
+        Self::CarelessMajority,
+        Self::CarelessRollout,
+        Self::CarelessRestart,
+        Self::NewBuild,
+        Self::Migration,
+        Self::FragileRow,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the
@@ -248,7 +278,7 @@ impl FaultKind {
     /// [`Scenario::draw_with`]: super::Scenario::draw_with
     #[must_use]
     pub fn can_be_requested(self) -> bool {
-        Self::USER_EVENTS.contains(&self) || Self::LASTING.contains(&self)
+        [Self::USER_EVENTS, Self::SHOP_EVENTS, Self::LASTING].iter().any(|it| it.contains(&self))
     }
 
     /// Number of steps of an event of this kind. Each step is a `FaultEvent` of its own. The last
@@ -257,6 +287,7 @@ impl FaultKind {
         match self {
             Self::ReplaceDisk | Self::DeposeLeader => 2,
             Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm | Self::ChangeKeys => 3,
+            Self::FragileRow => 3,
             Self::DistantFollower | Self::SwitchRules => 4,
             _ => 1,
         }
@@ -315,6 +346,11 @@ pub struct Plan {
     pub(super) has_batches: bool,
     /// Whether the main service has a state hash, which the members compare.
     pub(super) has_state_hashes: bool,
+    /// Whether that service has no hash before its first answer. The cluster then has no
+    /// fingerprints until an operator activates them, like one that an earlier Coracle has begun.
+    pub(super) has_old_format: bool,
+    /// Whether the nodes also run a typed service, after all others: see [`super::shop`].
+    pub(super) has_shop: bool,
     pub(super) backup: Option<BackupKind>,
     /// Whether the hosts of clients are behind NAT.
     pub(super) has_nat: bool,
@@ -344,7 +380,7 @@ pub struct Plan {
     pub(super) joins: bool,
     /// The injected bug [`JoinWithoutOlderTerms`](super::InjectedBug::JoinWithoutOlderTerms).
     pub(super) joins_without_older_terms: bool,
-    /// Number of services of a member: 1 or 2.
+    /// Number of services of a member, without the shop: 1 or 2.
     pub(super) services: usize,
     /// The members that do not use the usual log channel, each with its channel.
     pub(super) log_channel_overrides: Vec<(usize, String)>,
@@ -394,6 +430,8 @@ impl Plan {
             has_batches: false,
             has_nat: false,
             has_state_hashes: false,
+            has_old_format: false,
+            has_shop: false,
             backup: None,
             client_hosts: 1 + draw_index(rng, 2),
             clients: 1 + draw_index(rng, 2),

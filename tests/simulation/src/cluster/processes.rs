@@ -362,7 +362,8 @@ impl SimulationRun {
             };
             if let Some((name, halt)) = self.world.halts(id).first() {
                 self.log(format_args!("member {member}: {name}: {halt}"));
-                let is_explained = fault_since_start.is_some()
+                let is_explained = self.judge_exit(member, &halt.to_string())?
+                    || fault_since_start.is_some()
                     || self.members[member].may_exit
                     || self.lasting.has_host_fault(member)
                     || self.checker.is_corrupt(member);

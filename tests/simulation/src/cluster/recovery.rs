@@ -40,6 +40,11 @@ impl RecoveryTimes {
         }
     }
 
+    /// Called at a fault after the others have ended. The time without a leader counts from here.
+    pub(super) fn on_fault(&mut self, now: Nanos) {
+        self.leaderless_since = self.leaderless_since.map(|_| now);
+    }
+
     /// Updates the times from the present state of all members. `committed` is the end of the
     /// committed log.
     pub(super) fn update(

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use cluster_service::managed::Managed;
 use runtime::random::Rng;
+use wire::cluster::rules::Signal;
+use wire::counters::CounterTypeId;
 
 use super::node::DRIVER_DIRECTORY;
 use super::oracle::Oracle;
@@ -49,8 +51,9 @@ impl Oracle {
         Some(Program { rules: 1, newest: *newest, skipped: BTreeMap::new() })
     }
 
-    pub(super) fn on_switch(&mut self, program: Option<&mut Program>, rules: u32) {
-        program.into_iter().for_each(|it| it.rules = it.rules.max(rules));
+    pub(super) fn on_signal(&mut self, program: &mut Program, signal: Signal) {
+        let Signal::Switch(rules) = signal else { return };
+        program.rules = program.rules.max(rules);
         self.totals.switches += 1;
         if self.programs.iter().any(|newest| *newest < rules) {
             self.fail(format!("I-46: a switch to {rules}, but members have {:?}", self.programs));
@@ -62,15 +65,29 @@ impl SimulationRun {
     /// Asks the leader for the rules that all members have, or for the next ones.
     pub(super) fn request_switch(&mut self, rng: &mut Rng) {
         let common = lock(&self.oracle).programs.iter().min().copied();
-        let Some((leader, common)) = self.checker.leader().zip(common) else { return };
-        let ports = self.world.ports(self.members[leader].observer);
-        let Ok(counters) = counters::open(&ports, DRIVER_DIRECTORY) else { return };
-        let control = counters.records().find(|it| it.type_id == cluster::rules::CONTROL.type_id);
-        if let Some(mut control) = control.and_then(|it| counters.writer_unchecked(it.id).ok())
-            && control.get() <= 0
-        {
-            control.set_release(i64::from(common) + i64::from(rng.chance(0.5)));
+        if common.is_some_and(|common| self.request_rules(common + u32::from(rng.chance(0.5)))) {
             self.count_fault(FaultKind::SwitchRules);
         }
+    }
+
+    /// Asks the leader for these rules. Returns whether it has taken the request.
+    pub(super) fn request_rules(&self, rules: u32) -> bool {
+        self.ask_leader(cluster::rules::CONTROL.type_id, rules.into())
+    }
+
+    /// The value of a counter of a member's driver.
+    pub(super) fn read_counter(&self, member: usize, type_id: CounterTypeId) -> Option<i64> {
+        counters::read(&self.world.ports(self.members[member].observer), DRIVER_DIRECTORY, type_id)
+    }
+
+    /// Writes a request into a control counter of the leader, as the commands of an operator do.
+    /// Returns false if there is no leader, or if it is still busy with the last request.
+    pub(super) fn ask_leader(&self, type_id: CounterTypeId, request: i64) -> bool {
+        let Some(leader) = self.checker.leader() else { return false };
+        let ports = self.world.ports(self.members[leader].observer);
+        let Ok(counters) = counters::open(&ports, DRIVER_DIRECTORY) else { return false };
+        let control = counters.records().find(|it| it.type_id == type_id);
+        let control = control.and_then(|it| counters.writer_unchecked(it.id).ok());
+        control.filter(|it| it.get() <= 0).map(|mut it| it.set_release(request)).is_some()
     }
 }

@@ -82,8 +82,30 @@ impl Scenario {
         plan.is_hostile &= !plan.requires_encryption();
         let has_keys = plan.wire == Some(Wire::Keys);
         scenario.fault_events.retain(|event| has_keys || event.kind != FaultKind::ChangeKeys);
+        scenario.draw_shop(requested);
         lasting_faults::schedule(&mut scenario, requested);
         scenario
+    }
+
+    /// Adds the shop and its events to half of the scenarios. Unless `requested` lists such events,
+    /// there is at least one kind of careless release.
+    fn draw_shop(&mut self, requested: &[FaultKind]) {
+        let mut rng = Rng::new(self.seed, "shop");
+        let is_drawn = rng.chance(0.5) && !requested.contains(&FaultKind::SwitchRules);
+        let is_requested = FaultKind::SHOP_EVENTS.iter().any(|kind| requested.contains(kind));
+        self.plan.has_shop = is_drawn || is_requested;
+        if !self.plan.has_shop {
+            self.plan.has_old_format = rng.chance(0.4);
+            return;
+        }
+        // The main service must not have rules too, because a node has at most one typed service.
+        self.fault_events.retain(|event| event.kind != FaultKind::SwitchRules);
+        let careless = FaultKind::SHOP_EVENTS[draw_index(&mut rng, 4)];
+        for &kind in FaultKind::SHOP_EVENTS {
+            let is_due = if is_requested { requested.contains(&kind) } else { kind == careless };
+            self.fault_events.extend(draw_events(self.seed, kind, is_due));
+        }
+        self.fault_events.sort_by_key(|event| event.at);
     }
 
     /// This scenario with only its lasting faults.
@@ -259,6 +281,8 @@ fn apply_feature(
         "reports" => plan.has_reports = parse_yes_no(value)?,
         "batches" => plan.has_batches = parse_yes_no(value)?,
         "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
+        "old-format" => plan.has_old_format = parse_yes_no(value)?,
+        "shop" => plan.has_shop = parse_yes_no(value)?,
         "wire" => plan.wire = Some(Wire::from_name(value)?),
         "copy" => plan.backup = Some(BackupKind::from_name(value)?),
         "threads" => plan.threads = Some(value.parse().ok()?),
@@ -291,6 +315,8 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("batches", plan.has_batches),
         ("nat", plan.has_nat),
         ("hashes", plan.has_state_hashes),
+        ("old-format", plan.has_old_format),
+        ("shop", plan.has_shop),
         ("service-process", plan.has_service_process),
     ];
     switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;

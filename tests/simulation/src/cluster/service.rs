@@ -24,6 +24,7 @@ use super::oracle::{AppliedEvent, Event, Oracle};
 use super::queries::BARRED_ANSWER;
 use super::rules::Program;
 use super::service_faults::SnapshotFault;
+use super::shop::is_customer;
 use crate::lock;
 
 /// Limits of the deduplication. Both are above what the clients of a run need. Each client has at
@@ -34,7 +35,7 @@ const DEDUPLICATION_LIMITS: DeduplicationLimits = DeduplicationLimits { window: 
 const TIMER_BURST_DELAY_MS: i64 = 2_000;
 
 /// The beginning of the snapshot records of the outbox.
-const OUTBOX_RECORD: &[u8] = b"outbox";
+pub(super) const OUTBOX_RECORD: &[u8] = b"outbox";
 
 /// The main service of one member.
 pub(super) struct HashChainService {
@@ -146,6 +147,11 @@ impl State {
     fn pending(&self) -> (usize, i64) {
         (self.timers.len(), self.sent - self.received)
     }
+}
+
+/// The hash of the chain in the first record of a snapshot.
+pub(super) fn chain_hash_in(record: &[u8]) -> Option<u64> {
+    State::decode(record).map(|(state, _)| state.hash)
 }
 
 impl HashChainService {
@@ -421,7 +427,7 @@ impl ClusteredService for HashChainService {
             }
             return self.apply(cluster, Event::Service { number }, &[]);
         };
-        if self.outbox.on_message(cluster, session, message) {
+        if is_customer(cluster, session) || self.outbox.on_message(cluster, session, message) {
             return;
         }
         let is_scripted = lock(&self.oracle).script.is_enabled;
@@ -489,8 +495,8 @@ impl ClusteredService for HashChainService {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        if let Some(Signal::Switch(rules)) = Signal::of(timer.0) {
-            return lock(&self.oracle).on_switch(self.program.as_mut(), rules);
+        if let Some(signal) = Signal::of(timer.0) {
+            return self.program.iter_mut().for_each(|it| lock(&self.oracle).on_signal(it, signal));
         }
         let (id, time) = (timer.0, cluster.time());
         let deadline = self.state.timers.get(&id).copied();
@@ -529,7 +535,9 @@ impl ClusteredService for HashChainService {
         let oracle = lock(&self.oracle);
         let differs = oracle.service_faults.other_states.contains(&self.member);
         let offset = if differs { 1 + self.member as u64 } else { 0 };
-        oracle.has_state_hashes.then_some(self.state.hash ^ self.outbox.state_hash() ^ offset)
+        let is_early = oracle.has_old_format && oracle.totals.acknowledged == 0;
+        (oracle.has_state_hashes && !is_early)
+            .then_some(self.state.hash ^ self.outbox.state_hash() ^ offset)
     }
 
     fn take_snapshot(

@@ -58,8 +58,10 @@ pub(super) struct ServiceFaults {
     divergence: FaultTrigger,
     /// Members whose main service returns another state hash than the others.
     pub(super) other_states: BTreeSet<usize>,
-    /// Whether `other_states` has ever had a member.
+    /// Whether `other_states` has ever had a member, or a node has had a careless program.
     pub(super) had_other_state: bool,
+    /// The number of an event at which the members in `other_states` must have ended.
+    pub(super) last_event_of_other_states: Option<u64>,
     /// A message at which the main service schedules `burst_length` timers.
     timer_burst: FaultTrigger,
     burst_length: u64,
@@ -114,6 +116,11 @@ impl ServiceFaults {
             return None;
         }
         Some(fault)
+    }
+
+    /// Whether a fault gives the main service of a member another state than that of the others.
+    pub(super) fn is_wrong(&self, member: usize) -> bool {
+        self.other_states.contains(&member) || self.divergence.members.contains(&member)
     }
 
     /// Whether the main service must fail at the message after `count` events.

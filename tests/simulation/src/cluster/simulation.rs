@@ -5,7 +5,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use cluster::retention::config::SnapshotConfig;
 use consensus::{Rules, Toggle};
 use runtime::Nanos;
 use runtime::point;
@@ -18,13 +17,14 @@ use super::careless_operator::OtherCluster;
 use super::checker::MemberChecker;
 use super::encryption::{CLIENT, Keys, Wire, WireCheck};
 use super::lasting_faults::LastingFaults;
-use super::leaks::{DriverResources, QUERY_GROWTH, RETENTION_GROWTH};
+use super::leaks::DriverResources;
 use super::liveness::Liveness;
 use super::node::{self, CoreView, DRIVER_DIRECTORY};
 use super::oracle::{Oracle, Phase};
 use super::plan::{FaultKind, Plan};
 use super::processes::{ClientSlot, Member};
 use super::scenario::Scenario;
+use super::shop::{Releases, Sales};
 use super::totals::Totals;
 use super::user_events::fail_disks;
 use super::votes::Votes;
@@ -74,7 +74,7 @@ pub(super) struct SimulationRun {
     pub(super) client_baselines: Vec<DriverResources>,
     /// For each resource: the highest amount among the drivers of the members. It is measured once,
     /// as soon as all members have completed an election; `None` before that.
-    member_baseline: Option<DriverResources>,
+    pub(super) member_baseline: Option<DriverResources>,
     /// When the next snapshot is due.
     next_snapshot: Nanos,
     /// When a snapshot was last requested.
@@ -83,6 +83,7 @@ pub(super) struct SimulationRun {
     pub(super) links: LinkFaults,
     pub(super) lasting: LastingFaults,
     pub(super) liveness: Liveness,
+    pub(super) releases: Releases,
     /// How often each fault was injected, in the order of [`FaultKind::ALL`].
     pub(super) fault_counts: Vec<u64>,
     /// Draws the times of snapshots.
@@ -98,12 +99,13 @@ fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     (oracle.has_batches, oracle.standby) = (plan.has_batches, has_standby.then_some(plan.members));
     oracle.principal = (plan.wire == Some(Wire::Keys)).then_some(CLIENT);
     oracle.keyed = plan.has_idempotency_keys.then(Default::default);
-    oracle.keeps_few_keys = plan.keeps_few_keys;
+    (oracle.keeps_few_keys, oracle.has_old_format) = (plan.keeps_few_keys, plan.has_old_format);
     oracle.feed = plan.has_feed.then(Default::default);
+    oracle.sales = plan.has_shop.then(|| Sales::new(oracle.members.len()));
     let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
     // The leader asks only the members in its list.
     let lists_all = plan.listed_member_count() == plan.members && !has(FaultKind::ChangeMembers);
-    if has(FaultKind::SwitchRules) && lists_all && !plan.is_hostile {
+    if has(FaultKind::SwitchRules) && lists_all && !plan.is_hostile && !plan.has_shop {
         oracle.programs = vec![1; plan.members];
     }
     oracle
@@ -187,6 +189,7 @@ impl SimulationRun {
             links: LinkFaults::default(),
             lasting: LastingFaults::default(),
             liveness: Liveness::default(),
+            releases: Releases::default(),
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
         if simulation.plan.backup.is_some() {
@@ -216,6 +219,7 @@ impl SimulationRun {
             if let Some(event) = events.next_if(|event| is_due(event.at)) {
                 self.inject(event)?;
             }
+            self.begin_due_release()?;
             self.request_snapshot_if_due();
         }
         Ok(())
@@ -247,6 +251,7 @@ impl SimulationRun {
     pub(super) fn heal(&mut self, timeout: Nanos) -> Result<(), Failure> {
         self.log("faults end");
         self.end_lasting_faults();
+        self.hurry_releases();
         self.world.heal();
         self.set_filter();
         self.align_clocks();
@@ -318,7 +323,7 @@ impl SimulationRun {
                 return Err(self.failure("I-21: an election after recovery".to_string()));
             }
             self.checker.check_final_logs();
-            let clients = self.clients.len();
+            let clients = self.clients.len() + usize::from(self.plan.has_shop);
             lock(&self.oracle).check_end(clients);
             self.check()?;
             let reasons = self.describe_missing_recovery();
@@ -366,50 +371,6 @@ impl SimulationRun {
             longest_wait: self.liveness.longest_wait,
             trace_hash,
         })
-    }
-
-    /// Sets `member_baseline` when all members have completed an election for the first time.
-    fn record_member_baseline(&mut self) {
-        let is_active = |view: &CoreView| view.is_election_closed();
-        if self.member_baseline.is_some() || !self.checker.views().iter().all(is_active) {
-            return;
-        }
-        let mut maxima = DriverResources::default();
-        for member in 0..self.members.len() {
-            maxima.keep_maximum(&self.member_resources(member));
-        }
-        self.member_baseline = Some(maxima);
-    }
-
-    fn member_resources(&self, member: usize) -> DriverResources {
-        DriverResources::read(&self.world.ports(self.members[member].observer))
-    }
-
-    /// Describes the first member whose driver has gained too many resources compared with
-    /// `member_baseline`. Returns `None` if there is no such member.
-    fn find_member_leak(&self) -> Option<String> {
-        let baseline = self.member_baseline.as_ref()?;
-        let has_retention = self.plan.snapshots != SnapshotConfig::default();
-        let allowance = if has_retention { RETENTION_GROWTH } else { 0 }
-            + if self.plan.has_queries || self.plan.has_feed { QUERY_GROWTH } else { 0 };
-        (0..self.members.len()).find_map(|member| {
-            let leak = baseline.find_member_leak(&self.member_resources(member), allowance)?;
-            Some(format!("member {member}: {leak}"))
-        })
-    }
-
-    /// Describes the first host of clients whose driver holds more resources than before there were
-    /// clients. Returns `None` if there is no such host.
-    fn find_client_leak(&self) -> Option<String> {
-        (0..self.client_hosts.len()).find_map(|index| {
-            let leak = self.client_baselines[index]
-                .find_client_leak(&self.client_host_resources(index))?;
-            Some(format!("client host {index} keeps {leak}"))
-        })
-    }
-
-    pub(super) fn client_host_resources(&self, index: usize) -> DriverResources {
-        DriverResources::read(&self.world.ports(self.client_observers[index]))
     }
 
     /// Closes all clients and checks that the drivers release their resources (I-24). Then stops
@@ -485,6 +446,7 @@ impl SimulationRun {
             reasons.push(format!("applied {applied:?} of {} events", oracle.event_count()));
         }
         drop(oracle);
+        reasons.extend(self.describe_shop_lag());
         // Reading the backup's whole log is expensive.
         if reasons.is_empty() {
             reasons.extend(self.describe_feed_lag().or_else(|| self.describe_backup_lag()));
@@ -532,6 +494,7 @@ impl SimulationRun {
     /// Starts the processes that are due, runs the world for `span` and checks it after each step.
     pub(super) fn run(&mut self, span: Nanos) -> Result<(), Failure> {
         self.start_due_processes()?;
+        self.supervise_release();
         let Self { world, checker, oracle, .. } = self;
         let is_hostile = self.plan.is_hostile;
         let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();

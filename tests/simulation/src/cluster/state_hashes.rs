@@ -1,13 +1,16 @@
 //! A member whose state differs from that of the others (I-39 in docs/internals/invariants.md).
 //!
 //! The fault changes only the hash that the member's service returns. Members cannot tell that from
-//! a state that differs, and the oracle can still compare all events.
+//! a state that differs, and the oracle can still compare all events. The member ends at the next
+//! fingerprint. Until the newest format is activated there is none, and the member only keeps back.
 
+use cluster::fingerprints::{CONTROL, FORMAT, Request};
 use runtime::{Nanos, Ports};
 use wire::counters::CounterTypeId;
 
 use super::node::DRIVER_DIRECTORY;
 use super::oracle::Oracle;
+use super::plan::FaultKind;
 use super::simulation::SimulationRun;
 use crate::{counters, lock};
 
@@ -19,7 +22,8 @@ const COMPARISON_COUNT: CounterTypeId = CounterTypeId(941);
 
 impl SimulationRun {
     /// Checks that no member leads once it knows, or has to know, that its state differs. Such a
-    /// member is also barred from answering queries: the clients check that.
+    /// member is also barred from answering queries: the clients check that. With fingerprints it
+    /// has to end, so it applies no later event.
     pub(super) fn check_differing_states(&self, majority_since: Option<Nanos>) -> Option<String> {
         let (now, views) = (self.world.elapsed(), self.checker.views());
         let mut oracle = lock(&self.oracle);
@@ -31,8 +35,30 @@ impl SimulationRun {
         // A member has one slice of the run to act on what it knows.
         let was_barred = |member: &&usize| oracle.queries.barred_members.contains(member);
         let leader = barred.iter().filter(was_barred).find(|&&it| views[it].is_leading).copied();
+        let is_overdue = majority_since.is_some_and(|since| now > since + DETECTION_TIME_MAX);
+        let is_due = is_overdue && !barred.is_empty() && self.is_activated();
+        let count = oracle.event_count();
+        let last = &mut oracle.service_faults.last_event_of_other_states;
+        *last = last.or_else(|| is_due.then_some(count));
+        let last = last.unwrap_or(u64::MAX);
+        let survivor = barred.iter().find(|&&member| oracle.members[member].count > last).copied();
         oracle.queries.barred_members = barred;
-        leader.map(|member| format!("I-39: member {member} leads although its state differs"))
+        let leads = leader.map(|member| (member, "leads"));
+        let (member, fault) = leads.or_else(|| survivor.map(|member| (member, "does not end")))?;
+        Some(format!("I-39: member {member} {fault} although its state differs"))
+    }
+
+    /// Whether the leader's log has fingerprints.
+    fn is_activated(&self) -> bool {
+        let format = self.checker.leader().and_then(|it| self.read_counter(it, FORMAT.type_id));
+        format == Some(wire::cluster::rules::FORMAT.into())
+    }
+
+    /// Asks the leader for the newest format, as `coracle activate` does.
+    pub(super) fn activate(&mut self) {
+        if !self.is_activated() && self.ask_leader(CONTROL.type_id, Request::Activate as i64) {
+            self.count_fault(FaultKind::Activate);
+        }
     }
 }
 

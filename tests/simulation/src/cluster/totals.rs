@@ -92,6 +92,24 @@ totals! {
     repeated_keys: "keys repeated",
     /// Requests that were refused because there was no room for their key.
     refused_keys: "keys without room",
+    /// Commands that the shop has answered.
+    shop_answers: "commands answered by the shop",
+    /// Queries that the shop has answered.
+    shop_queries: "queries answered by the shop",
+    /// Events of the shop that its customer has read.
+    shop_events: "events of the shop consumed",
+    /// Snapshots that the shop has loaded.
+    shop_loads: "snapshots loaded by the shop",
+    /// Members and standbys that ended because their state was not the acknowledged one.
+    wrong_exits: "nodes ended by a wrong state",
+    /// Releases after which all nodes got the earlier program back.
+    withdrawn_releases: "releases withdrawn",
+    /// Careless releases that all nodes got, because a majority with them had decided a command.
+    careless_futures: "careless releases that decided the future",
+    /// Switches of the shop to higher rules.
+    migrations: "migrations completed",
+    /// How often an operator ran `coracle confirm`.
+    confirmations: "confirmations by an operator",
     /// Datagrams lost outside of bursts.
     lost: "lost",
     /// Datagrams lost in bursts.

@@ -11,11 +11,10 @@ use consensus::{Consensus, ElectionState, MemberId};
 use runtime::random::Rng;
 use sim::World;
 
-use super::node::DRIVER_DIRECTORY;
 use super::oracle::Oracle;
 use super::plan::{FaultKind, draw_index};
 use super::simulation::SimulationRun;
-use crate::{counters, lock};
+use crate::lock;
 
 /// Longest time in milliseconds until a member starts again after its shutdown.
 const DOWN_TIME_MAX_MS: u64 = 1_000;
@@ -78,16 +77,15 @@ impl SimulationRun {
     /// Asks the leader to hand over, as an operator does. The request either lets the leader choose
     /// its successor, or names a random member. That member may be down, or may be the leader.
     pub(super) fn request_transfer(&mut self, rng: &mut Rng) {
+        let successor = draw_index(rng, self.members.len());
+        self.request_transfer_to(rng.chance(0.5).then_some(successor));
+    }
+
+    /// With `None`, the leader chooses its successor.
+    pub(super) fn request_transfer_to(&mut self, successor: Option<usize>) {
         let Some(leader) = self.checker.leader() else { return };
-        let successor = i32::try_from(draw_index(rng, self.members.len())).ok().map(MemberId);
-        let request = encode_request(successor.filter(|_| rng.chance(0.5))).unwrap_or_default();
-        let ports = self.world.ports(self.members[leader].observer);
-        let Ok(counters) = counters::open(&ports, DRIVER_DIRECTORY) else { return };
-        let control = counters.records().find(|record| record.type_id == CONTROL_TYPE);
-        if let Some(mut control) = control.and_then(|it| counters.writer_unchecked(it.id).ok())
-            && control.get() <= 0
-        {
-            control.set_release(request);
+        let successor = successor.and_then(|it| i32::try_from(it).ok()).map(MemberId);
+        if self.ask_leader(CONTROL_TYPE, encode_request(successor).unwrap_or_default()) {
             self.world.wake(self.members[leader].host);
             self.count_fault(FaultKind::TransferLeadership);
         }

@@ -478,7 +478,7 @@ fn a_client_sends_a_silent_leader_one_request_and_finds_its_successor() {
 fn a_client_without_answers_asks_only_its_leader_if_that_is_reachable() {
     let (mut fixture, mut client) = session_at_coracle(13);
     assert_eq!(run_client(&mut fixture, &mut client, 2_000), None);
-    assert_eq!(fixture.members[1].inquiries, [], "an idle client does not ask");
+    assert_eq!(fixture.members[1].inquiries, [0_i64; 0], "an idle client does not ask");
     for _ in 0..20 {
         client.offer(b"unanswered").unwrap();
         assert_eq!(run_client(&mut fixture, &mut client, 500), None);

@@ -5,6 +5,7 @@ mod cluster_client;
 mod flips;
 mod images;
 mod log_archive;
+mod releases;
 mod scenarios;
 mod service_container;
 mod transport;

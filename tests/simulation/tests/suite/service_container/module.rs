@@ -6,6 +6,7 @@ use client::{
 };
 use wire::bytes::SemanticVersion;
 use wire::cluster::egress::{EventCode, NewLeaderEvent, SessionEvent};
+use wire::cluster::fingerprint::StateVote;
 use wire::cluster::ingress::{Ingress, SessionMessageHeader};
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, SessionCloseEvent, SessionOpenEvent, TimerEvent,
@@ -111,6 +112,8 @@ impl Module {
     pub(crate) fn do_work(&mut self) {
         let mut from_service = Vec::new();
         self.from_service.poll(10, |fragment| from_service.push(fragment.payload().to_vec()));
+        // This module appends no markers, so it has no use for votes.
+        from_service.retain(|message| StateVote::decode(message).is_err());
         for message in from_service {
             match ToModule::decode(&message).unwrap().unwrap() {
                 ToModule::ServiceAck(ack) => {

@@ -1,0 +1,352 @@
+//! The shop as a team would write it: types and rules. Its versions differ in the type of an
+//! address, and in the commands for which they charge a fee.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use cluster_service::StateHasher;
+use derive::{Data, State};
+use serde::{Deserialize, Serialize};
+use typed::{Context, Events, OnTimer, Options, Previous, QueryContext, Service, Table, Timers};
+
+/// Customers order the seats from 1 to this one. Seat 0 is always taken, so no table is empty.
+pub(super) const SEATS: u8 = 24;
+
+/// The message with which the migration to [`Failing`] panics.
+pub(super) const MIGRATION_PANIC: &str = "a panic in a migration";
+
+thread_local! {
+    /// The ids of the commands for which the program that runs at present charges a fee. This
+    /// stands for an edit of the source text: a typed service is made by `Default`, and one
+    /// executable has all programs of a run.
+    pub(super) static CHARGED: RefCell<BTreeSet<u64>> = const { RefCell::new(BTreeSet::new()) };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) struct Command {
+    /// No two commands of a run have the same.
+    pub(super) id: u64,
+    pub(super) seat: u8,
+    pub(super) action: Action,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) enum Action {
+    /// Holds a free seat for some milliseconds. The row is made from `details`.
+    Order {
+        hold_ms: u16,
+        details: u32,
+    },
+    /// Replaces the row of a seat by one that no snapshot can restore, until the hold ends.
+    OrderFragile {
+        hold_ms: u16,
+    },
+    /// Ends the hold, so that the order stays.
+    Pay,
+    Cancel,
+}
+
+/// The state after a step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) struct Mark {
+    pub(super) step: u64,
+    /// Of all values, and of all earlier steps.
+    pub(super) digest: u64,
+    /// The number of orders that wait for their timers.
+    pub(super) holds: usize,
+}
+
+/// The event of a step, and the answer to its command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) struct Receipt {
+    /// The id of the command; `None` for a timer.
+    pub(super) command: Option<u64>,
+    pub(super) has_fee: bool,
+    pub(super) before: Mark,
+    pub(super) after: Mark,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) enum Answer {
+    Executed(Receipt),
+    State(Mark),
+}
+
+#[derive(Serialize, Deserialize, Data)]
+#[serde(tag = "by")]
+enum Payment {
+    Card { from: IpAddr },
+    Invoice { days: u8 },
+}
+
+/// A `Remark` is read back as a `Gift`.
+#[derive(Serialize, Deserialize, Data)]
+#[serde(untagged)]
+enum Note {
+    Guests(u32),
+    Gift(String),
+    Remark(String),
+}
+
+#[derive(Serialize, Deserialize, Data)]
+struct Order<A> {
+    payment: Payment,
+    note: Note,
+    address: A,
+    held_until: Option<i64>,
+}
+
+impl<A: Address> Order<A> {
+    fn new(details: u32) -> Self {
+        let [kind, days, ..] = details.to_le_bytes();
+        let payment = match kind % 3 {
+            0 => Payment::Invoice { days },
+            1 => Payment::Card { from: Ipv4Addr::from(details).into() },
+            _ => Payment::Card { from: Ipv4Addr::from(details).to_ipv6_mapped().into() },
+        };
+        let note = if days < 128 { Note::Guests(details) } else { Note::Gift(details.to_string()) };
+        Self { payment, note, address: A::new(1 + details % 99_999), held_until: None }
+    }
+
+    fn add_to(&self, hasher: StateHasher) -> StateHasher {
+        let hasher = match self.payment {
+            Payment::Card { from: IpAddr::V4(from) } => hasher.word(1).bytes(&from.octets()),
+            Payment::Card { from: IpAddr::V6(from) } => hasher.word(2).bytes(&from.octets()),
+            Payment::Invoice { days } => hasher.word(3).word(days.into()),
+        };
+        let hasher = match &self.note {
+            Note::Guests(count) => hasher.word(1).word((*count).into()),
+            Note::Gift(text) => hasher.word(2).bytes(text.as_bytes()),
+            Note::Remark(text) => hasher.word(3).bytes(text.as_bytes()),
+        };
+        hasher.word(self.address.zip().into()).words(self.held_until)
+    }
+}
+
+/// The part of a row that releases change.
+pub(super) trait Address: typed::Data {
+    const RULES: u32;
+
+    fn new(zip: u32) -> Self;
+
+    fn zip(&self) -> u32;
+
+    fn previous() -> Option<Previous<Shop<Self>>> {
+        None
+    }
+}
+
+#[derive(Serialize, Deserialize, Data)]
+pub(super) struct First {
+    zip: u32,
+}
+
+/// Renames the field without higher rules.
+#[derive(Serialize, Deserialize, Data)]
+pub(super) struct Renamed {
+    #[serde(default)]
+    postcode: u32,
+}
+
+/// Adds a field, with a sound migration.
+#[derive(Serialize, Deserialize, Data)]
+pub(super) struct Extended {
+    zip: u32,
+    #[serde(default)]
+    floor: Option<u8>,
+}
+
+/// Its migration drops the stored field.
+#[derive(Serialize, Deserialize, Data)]
+pub(super) struct Dropping {
+    #[serde(default)]
+    postcode: u32,
+}
+
+/// Its migration panics.
+#[derive(Serialize, Deserialize, Data)]
+pub(super) struct Failing {
+    zip: u32,
+}
+
+impl Address for First {
+    const RULES: u32 = 1;
+
+    fn new(zip: u32) -> Self {
+        Self { zip }
+    }
+
+    fn zip(&self) -> u32 {
+        self.zip
+    }
+}
+
+impl Address for Renamed {
+    const RULES: u32 = 1;
+
+    fn new(postcode: u32) -> Self {
+        Self { postcode }
+    }
+
+    fn zip(&self) -> u32 {
+        self.postcode
+    }
+}
+
+impl Address for Extended {
+    const RULES: u32 = 2;
+
+    fn new(zip: u32) -> Self {
+        Self { zip, floor: Some(zip.to_le_bytes()[0]) }
+    }
+
+    fn zip(&self) -> u32 {
+        self.zip
+    }
+
+    fn previous() -> Option<Previous<Shop<Self>>> {
+        Some(Previous::new::<Shop<First>>())
+    }
+}
+
+impl Address for Dropping {
+    const RULES: u32 = 2;
+
+    fn new(postcode: u32) -> Self {
+        Self { postcode }
+    }
+
+    fn zip(&self) -> u32 {
+        self.postcode
+    }
+
+    fn previous() -> Option<Previous<Shop<Self>>> {
+        Some(Previous::new::<Shop<First>>())
+    }
+}
+
+impl Address for Failing {
+    const RULES: u32 = 2;
+
+    fn new(zip: u32) -> Self {
+        Self { zip }
+    }
+
+    fn zip(&self) -> u32 {
+        self.zip
+    }
+
+    fn previous() -> Option<Previous<Shop<Self>>> {
+        // Not `panic!`, whose messages would fill the output of a run over many seeds.
+        let fail = |_: Shop<First>| std::panic::resume_unwind(Box::new(MIGRATION_PANIC));
+        Some(Previous::with(fail))
+    }
+}
+
+#[derive(State)]
+pub(super) struct Shop<A: Address> {
+    orders: Table<u8, Order<A>>,
+    holds: Timers<u8>,
+    fees: u64,
+    steps: u64,
+    /// The digest before the last step, mixed with that step.
+    history: u64,
+}
+
+impl<A: Address> Default for Shop<A> {
+    fn default() -> Self {
+        let orders = Table::from_iter([(0, Order::new(1))]);
+        Self { orders, holds: Timers::default(), fees: 0, steps: 0, history: 0 }
+    }
+}
+
+impl<A: Address> Shop<A> {
+    fn mark(&self) -> Mark {
+        let hasher = StateHasher::new().hash(self.history).hash(self.fees);
+        let hasher = (self.orders.iter())
+            .fold(hasher, |hasher, (&seat, order)| order.add_to(hasher.word(seat.into())));
+        let holds = self.orders.values().filter(|order| order.held_until.is_some()).count();
+        Mark { step: self.steps, digest: hasher.finish(), holds }
+    }
+
+    fn step(
+        &mut self,
+        context: &mut Context<'_, Self>,
+        before: Mark,
+        command: Option<u64>,
+    ) -> Receipt {
+        let has_fee = command.is_some_and(|id| CHARGED.with_borrow(|it| it.contains(&id)));
+        self.fees += u64::from(has_fee);
+        self.steps += 1;
+        self.history = StateHasher::new().hash(before.digest).hash(command.unwrap_or(0)).finish();
+        let receipt = Receipt { command, has_fee, before, after: self.mark() };
+        context.emit(&receipt).expect("a receipt is short, and has only integers");
+        receipt
+    }
+
+    fn hold(&mut self, seat: u8, order: Order<A>, deadline: i64) {
+        self.orders.insert(seat, Order { held_until: Some(deadline), ..order });
+        self.holds.set(seat, deadline);
+    }
+}
+
+impl<A: Address> Service for Shop<A> {
+    type Command = Command;
+    type Query = ();
+    type Answer = Answer;
+
+    const RULES: u32 = A::RULES;
+
+    fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Answer {
+        let (Command { id, seat, action }, before, time) = (command, self.mark(), context.time());
+        let is_fragile =
+            self.orders.get(&seat).is_some_and(|it| matches!(it.note, Note::Remark(_)));
+        match action {
+            Action::OrderFragile { hold_ms } => {
+                let order = Order { note: Note::Remark("aisle".to_string()), ..Order::new(2) };
+                self.hold(seat, order, time + i64::from(hold_ms));
+            }
+            _ if is_fragile => {}
+            Action::Order { .. } if self.orders.contains_key(&seat) => {}
+            Action::Order { hold_ms, details } => {
+                self.hold(seat, Order::new(details), time + i64::from(hold_ms));
+            }
+            Action::Pay => {
+                self.holds.cancel(&seat);
+                self.orders.update(&seat, |order| order.held_until = None);
+            }
+            Action::Cancel => {
+                self.holds.cancel(&seat);
+                self.orders.remove(&seat);
+            }
+        }
+        Answer::Executed(self.step(context, before, Some(id)))
+    }
+
+    fn query(&self, _: &QueryContext<'_>, (): ()) -> Answer {
+        Answer::State(self.mark())
+    }
+
+    fn previous() -> Option<Previous<Self>> {
+        A::previous()
+    }
+
+    /// No key expires, even if clocks are set forward by hours.
+    fn configure(options: &mut Options) {
+        options.key_time = Duration::from_secs(365 * 24 * 3_600);
+    }
+}
+
+impl<A: Address> OnTimer<u8> for Shop<A> {
+    fn on_timer(&mut self, context: &mut Context<'_, Self>, seat: u8) {
+        let before = self.mark();
+        self.orders.remove(&seat);
+        self.step(context, before, None);
+    }
+}
+
+impl<A: Address> Events for Shop<A> {
+    type Event = Receipt;
+}

@@ -1,0 +1,74 @@
+//! Releases of the shop in a cluster without other faults: docs/internals/faults.md, "Releases".
+
+#![allow(clippy::unwrap_used)]
+
+use coracle_simulation::cluster::{Failure, InjectedBug, Outcome, Totals, run_scenario};
+
+/// Runs events, each of which is a time, a kind and a number. The number decides the details.
+fn run(events: &[(u64, &str, u64)], bug: InjectedBug) -> Result<Outcome, Failure> {
+    let settings = "seed 7\nmembers 3\nlisted all\nhostile no\nvoters no\npoints none\nsync data
+                    client-hosts 1\nclients 1\nrate 8\nsnapshots 6000\nshop yes\ncopy standby";
+    let end = events.last().unwrap().0 + 6_000;
+    let events = events.iter().map(|(at, kind, number)| format!("at {at} {kind} {number}\n"));
+    run_scenario(
+        &format!("{settings}\nend {end}\n{}", events.collect::<String>()).parse().unwrap(),
+        bug,
+    )
+}
+
+/// Eight releases of one kind.
+fn releases(kind: &str) -> Vec<(u64, &str, u64)> {
+    (0..8).map(|number| (2_000 + 7_000 * number, kind, number)).collect()
+}
+
+fn totals(events: &[(u64, &str, u64)]) -> Totals {
+    run(events, InjectedBug::None).unwrap_or_else(|failure| panic!("{failure}")).totals
+}
+
+fn assert_found(events: &[(u64, &str, u64)], bug: InjectedBug, invariants: &[&str]) {
+    let violation = run(events, bug).unwrap_err().description;
+    assert!(invariants.iter().any(|id| violation.starts_with(id)), "{violation}");
+}
+
+#[test]
+fn a_new_build_ends_no_member() {
+    let totals = totals(&releases("new-build"));
+    assert!(totals.wrong_exits == 0 && totals.shop_answers > 200, "{totals:?}");
+}
+
+#[test]
+fn a_careless_member_ends_alone_and_decides_nothing() {
+    let events = releases("careless-member");
+    let totals = totals(&events);
+    assert!(totals.wrong_exits > 0 && totals.careless_futures == 0, "{totals:?}");
+    assert_found(&events, InjectedBug::FingerprintOfLeader, &["I-50", "I-51"]);
+}
+
+#[test]
+fn a_careless_majority_decides_only_what_no_caller_has_seen() {
+    let events = releases("careless-majority");
+    assert!(totals(&events).careless_futures > 0);
+    assert_found(&events, InjectedBug::AnswersWhileBuildsDiffer, &["I-50", "I-51"]);
+}
+
+#[test]
+fn the_earlier_program_finds_everything_after_a_careless_restart() {
+    let events = releases("careless-restart");
+    assert!(totals(&events).withdrawn_releases > 0);
+    assert_found(&events, InjectedBug::TailUnwitnessed, &["I-50", "I-51"]);
+}
+
+#[test]
+fn only_a_sound_migration_takes_place() {
+    let events = releases("migration");
+    let totals = totals(&events);
+    assert!(totals.migrations == 1 && totals.withdrawn_releases > 0, "{totals:?}");
+    assert_found(&events, InjectedBug::MigrationNotRehearsed, &["I-53"]);
+}
+
+#[test]
+fn a_snapshot_with_a_row_that_it_cannot_restore_does_not_count() {
+    let events = [(9_000, "fragile-row", 0), (9_500, "fragile-row", 1), (10_500, "fragile-row", 2)];
+    assert!(totals(&events).shop_loads > 0);
+    assert_found(&events, InjectedBug::SnapshotNotReadBack, &["I-52"]);
+}
