@@ -85,8 +85,8 @@
 //! [`Consensus::take_transfer_result`] has the result.
 //!
 //! **Fingerprints**: pass in the votes of this member's services and of other members as
-//! [`Extension::StateVote`], and call `Consensus::drain_fingerprints` after [`Consensus::drain_log`].
-//! An agent that passes in no votes need not call it.
+//! [`Extension::StateVote`], and call `Consensus::drain_fingerprints` after
+//! [`Consensus::drain_log`]. An agent that passes in no votes need not call it.
 //!
 //! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Extension::Read`], and call
 //! [`Consensus::drain_read_messages`] while [`Status::has_reads`]. A service may answer once it has

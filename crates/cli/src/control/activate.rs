@@ -1,4 +1,5 @@
-//! `coracle activate` and `coracle confirm`: requests about the format and the fingerprints of a log.
+//! `coracle activate` and `coracle confirm`: requests about the format and the fingerprints of a
+//! log.
 
 use coracle::cluster::fingerprints::{CONTROL, Refusal, Request};
 use coracle::cluster_control::ClusterControl;
@@ -27,7 +28,7 @@ fn execute(arguments: &Arguments, request: Request) -> Result<(), Failure> {
     check()?;
     let records = control.records_of_type(CONTROL.type_id);
     let record = records.last().ok_or(
-        "this member has no service with a state hash, runs an earlier Coracle, or is still starting",
+        "this member has no service with a state hash, runs an earlier Coracle, or is starting",
     )?;
     let driver = DriverDirectory::open_writable(&member.aeron_directory)?;
     let mut counter = driver.counters().writer(record.id, record.registration_id)?;

@@ -50,8 +50,9 @@ pub(crate) struct QueryLink {
     answer: Vec<u8>,
     /// An encoded answer that is not sent yet; otherwise empty.
     unsent: Vec<u8>,
-    /// Encoded answers that wait for a fingerprint, each with the last event that it has seen. Under
-    /// load the state is never confirmed at the moment of a query, so the query itself cannot wait.
+    /// Encoded answers that wait for a fingerprint, each with the last event that it has seen.
+    /// Under load the state is never confirmed at the moment of a query, so the query itself cannot
+    /// wait.
     held: VecDeque<(Position, Vec<u8>)>,
     held_bytes: usize,
 }

@@ -13,8 +13,8 @@ use crate::{Config, StateHasher};
 
 /// The receipt of an orderly end. It is synced, so its build removes it durably before it starts.
 const FINAL_SLOT: usize = 0;
-/// Written in turn after each command, so that a kill tears at most one. They are not synced, and so
-/// hold only until the host boots again.
+/// Written in turn after each command, so that a kill tears at most one. They are not synced, and
+/// so hold only until the host boots again.
 const RUNNING_SLOTS: [usize; 2] = [1, 2];
 
 pub(crate) struct Receipts {

@@ -12,8 +12,8 @@ const PATIENCE: Nanos = Nanos::from_secs(1);
 /// A message, with its header.
 pub(super) type Message = (ClusterSessionId, Vec<u8>);
 
-/// Messages in the order in which the service has sent them. They are copied and allocated, but only
-/// while the members run different builds.
+/// Messages in the order in which the service has sent them. They are copied and allocated, but
+/// only while the members run different builds.
 #[derive(Default)]
 pub(crate) struct Held {
     messages: Vec<Message>,

@@ -4,8 +4,8 @@
 //! marker --> each service hashes and votes --> a quorum agrees --> fingerprint
 //! ```
 //!
-//! [`Recorder`] decides, and knows nothing else of the core, so that a model check can run it beside
-//! the containers' side of the protocol. This file connects it with the rest of the core.
+//! [`Recorder`] decides, and knows nothing else of the core, so that a model check can run it
+//! beside the containers' side of the protocol. This file connects it with the rest of the core.
 
 mod recorder;
 mod votes;

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
 use coracle_wire::cluster::feed::FeedMessage;
+use coracle_wire::cluster::fingerprint::FingerprintMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
 use coracle_wire::cluster::rules::{ReleaseMessage, RulesMessage};
@@ -48,6 +49,13 @@ fn a_rules_report_is_decoded_to_its_fields() {
 fn a_release_report_is_decoded_to_its_fields() {
     assert_fields(include_str!("data/release.txt"), |bytes| {
         format!("{:?}", ReleaseMessage::decode(bytes))
+    });
+}
+
+#[test]
+fn markers_fingerprints_and_votes_are_decoded_to_their_fields() {
+    assert_fields(include_str!("data/fingerprint.txt"), |bytes| {
+        format!("{:?}", FingerprintMessage::decode(bytes))
     });
 }
 

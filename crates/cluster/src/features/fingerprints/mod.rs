@@ -1,5 +1,5 @@
-//! Passes the votes of services to the core and to the other members, and appends the core's markers
-//! and fingerprints (docs/internals/fingerprints.md).
+//! Passes the votes of services to the core and to the other members, and appends the core's
+//! markers and fingerprints (docs/internals/fingerprints.md).
 
 mod request;
 

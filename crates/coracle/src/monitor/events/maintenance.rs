@@ -47,8 +47,8 @@ pub(super) fn find_changes(
     }
 }
 
-/// Reports the format once it has lasted: a new cluster has the earlier one for a moment, and so has
-/// a member that replays its log.
+/// Reports the format once it has lasted: a new cluster has the earlier one for a moment, and so
+/// has a member that replays its log.
 #[derive(Default)]
 pub(super) struct FormatReporter {
     /// The format of a member in service, and since when.
