@@ -116,7 +116,7 @@ pub struct Apart {
 /// See [`LaunchError`].
 pub fn launch(
     config: Config,
-    mut services: Vec<Box<dyn ClusteredService>>,
+    services: Vec<Box<dyn ClusteredService>>,
     authenticator: Box<dyn Authenticator>,
     ports: &Ports,
     now: Now,
@@ -149,7 +149,6 @@ pub fn launch(
         archive: config.archive_client,
         authenticator: SharedAuthenticator::new(authenticator),
         ports: ports.clone(),
-        is_typed: services.iter_mut().any(|service| service.as_managed().is_some()),
     };
     let mut module = launcher.launch(now).inspect_err(|_| {
         archive.on_close(now);

@@ -21,20 +21,13 @@ pub(crate) struct ModuleLauncher {
     pub(crate) archive: archive_client::Config,
     pub(crate) authenticator: SharedAuthenticator,
     pub(crate) ports: Ports,
-    /// Whether a service of the node itself is typed.
-    pub(crate) is_typed: bool,
 }
 
 impl ModuleLauncher {
     pub(crate) fn launch(&self, now: Now) -> Result<ConsensusModule, cluster::LaunchError> {
         let authenticator = Box::new(self.authenticator.clone());
         let (config, client) = (self.config.clone(), self.client.clone());
-        let mut module =
-            cluster::launch(config, client, self.archive.clone(), authenticator, &self.ports, now)?;
-        if self.is_typed {
-            module.prefer_snapshot_to_log();
-        }
-        Ok(module)
+        cluster::launch(config, client, self.archive.clone(), authenticator, &self.ports, now)
     }
 }
 

@@ -49,7 +49,8 @@ impl Container {
         now: Now,
     ) -> Option<Stage> {
         let commit = self.commit.take()?;
-        self.host.managed().filter(|service| service.lacks_earlier_rules())?;
+        let has_passed_pause = self.host.has_passed_pause;
+        self.host.managed().filter(|service| has_passed_pause || service.lacks_earlier_rules())?;
         let _ = self.host.take_failure();
         self.host.new_service()?;
         self.host.sessions.disconnect_all();

@@ -79,6 +79,8 @@ pub(crate) struct Host {
     /// [`Gate::needs_attention`], stored because each message asks for it.
     needs_attention: bool,
     pub(crate) has_snapshot: bool,
+    /// Whether a fingerprint has had other rules. Only a snapshot records a release with a pause.
+    pub(crate) has_passed_pause: bool,
     /// What the snapshot says about the state in it.
     loaded: Option<SnapshotFingerprint>,
     /// The state at the last marker.
@@ -124,6 +126,7 @@ impl Host {
             gate: Gate::default(),
             needs_attention: false,
             has_snapshot: false,
+            has_passed_pause: false,
             loaded: None,
             marked: State::default(),
             has_joined_live: false,

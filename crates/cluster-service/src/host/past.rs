@@ -182,7 +182,9 @@ impl Host {
         if fingerprint.service_id != self.event.service_id || !self.compares(self.marked) {
             return Ok(());
         }
-        if self.gate.on_fingerprint(fingerprint).map_err(|it| self.describe(&it))? {
+        let result = self.gate.on_fingerprint(fingerprint);
+        self.has_passed_pause = result.is_err_and(|it| it.rules.is_some());
+        if result.map_err(|it| self.describe(&it))? {
             self.sessions.held.release_marked();
         }
         Ok(())

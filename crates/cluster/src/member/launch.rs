@@ -94,8 +94,6 @@ pub struct ConsensusModule {
     ports: Ports,
     stage: Stage,
     close_handle: CloseHandle,
-    /// See [`ConsensusModule::prefer_snapshot_to_log`].
-    prefers_snapshot: bool,
 }
 
 /// The stream id of the archive's responses. Replaces the default id by one that only this cluster
@@ -171,7 +169,6 @@ pub fn launch(
         connections,
         ports: ports.clone(),
         close_handle: CloseHandle::default(),
-        prefers_snapshot: false,
         stage,
     })
 }

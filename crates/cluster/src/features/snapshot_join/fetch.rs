@@ -41,8 +41,6 @@ pub(crate) enum FetchResult {
 pub(crate) enum Need {
     /// If the leader's log begins after this end of the member's log. With `None`, in any case.
     IfPurged(Option<Position>),
-    /// If the leader has one. The member has no log.
-    IfAny,
     /// In any case, after this position, and only one that the service has loaded on trial.
     After(Position),
 }
@@ -51,8 +49,6 @@ pub(crate) enum Need {
 pub(crate) struct Fetch {
     leader: NewLeadershipTerm,
     need: Need,
-    /// Whether the leader's log would do too.
-    is_optional: bool,
     failed_attempts: usize,
     step: Step,
     /// The newest term that a leader has announced.
@@ -126,15 +122,7 @@ impl Fetch {
     /// `leader` is the last `NewLeadershipTerm` message of the leader.
     pub(crate) const fn new(leader: NewLeadershipTerm, need: Need, failed_attempts: usize) -> Self {
         let (newest_term, doubt) = (leader.leadership_term_id, Doubt::None);
-        Self {
-            leader,
-            need,
-            is_optional: false,
-            failed_attempts,
-            step: Step::Begin,
-            newest_term,
-            doubt,
-        }
+        Self { leader, need, failed_attempts, step: Step::Begin, newest_term, doubt }
     }
 
     pub(crate) const fn leader(&self) -> MemberId {
@@ -233,12 +221,9 @@ impl Fetch {
                 }
                 _ => syncing.1,
             },
-            step => match self.prepare(step, context, now) {
-                Err(JoinError::NoSnapshot { .. }) if self.is_optional => {
-                    Step::Finished(FetchResult::Unnecessary)
-                }
-                next => next.unwrap_or_else(|error| Step::Finished(FetchResult::Failed(error))),
-            },
+            step => self
+                .prepare(step, context, now)
+                .unwrap_or_else(|error| Step::Finished(FetchResult::Failed(error))),
         };
         let Step::Finished(result) = next else {
             self.step = next;
@@ -254,7 +239,7 @@ impl Fetch {
 
     /// Advances the steps before the copy, which leave nothing behind if they fail.
     fn prepare(
-        &mut self,
+        &self,
         mut step: Step,
         context: &mut JoinContext<'_>,
         now: Now,
@@ -273,9 +258,6 @@ impl Fetch {
             }
             Step::FindSnapshot(searching) => {
                 if let Some((source, set)) = searching.1.poll(context, now)? {
-                    if self.is_optional {
-                        context.progress.begin();
-                    }
                     (context.progress.source, context.progress.position) = (source, set.position);
                     let collector = TermCollector::new(&self.leader, &set, now);
                     let chosen =
@@ -289,24 +271,19 @@ impl Fetch {
     }
 
     /// Decides from the description of the leader's log whether this member needs a snapshot.
-    fn on_leader_log(&mut self, log: Recording, context: &mut JoinContext<'_>) -> Step {
+    fn on_leader_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
         let has_all = |end| LeaderLog::judge(log.start_position, end) == LeaderLog::Sufficient;
         // A snapshot at position 0 comes before all entries of the log, and has no leadership term.
         // So the search accepts only later snapshots.
         let after = match self.need {
             Need::IfPurged(end) if has_all(end) => return Step::Finished(FetchResult::Unnecessary),
-            Need::IfPurged(_) | Need::IfAny => Position(0),
+            Need::IfPurged(_) => Position(0),
             Need::After(position) => position,
         };
         let position_min = log.start_position.max(Position(after.0.saturating_add(1)));
         let leader = self.leader.leader_member_id;
-        let mut search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
-        self.is_optional = self.need == Need::IfAny && has_all(Some(Position(0)));
-        match self.is_optional {
-            // A cluster without a snapshot must not wait for a member that is down.
-            true => search.ask_only_first(),
-            false => context.progress.begin(),
-        }
+        context.progress.begin();
+        let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
         Step::FindSnapshot(Box::new((log, search)))
     }
 }

@@ -118,11 +118,6 @@ impl SnapshotSearch {
         }
     }
 
-    /// Gives up after the first member.
-    pub(super) fn ask_only_first(&mut self) {
-        self.candidates.truncate(1);
-    }
-
     /// Returns the member and its snapshot, once one is found.
     pub(super) fn poll(
         &mut self,

@@ -67,13 +67,6 @@ impl ConsensusModule {
         module.features.snapshot_join.progress.phase == JoinPhase::Installed
     }
 
-    /// Lets a member without a log join from the newest snapshot, even if the leader has the whole
-    /// log. Call this before the first pass.
-    #[doc(hidden)]
-    pub const fn prefer_snapshot_to_log(&mut self) {
-        self.prefers_snapshot = true;
-    }
-
     /// Called when the recording of the log is known and has stopped.
     pub(super) fn begin_snapshot_join(
         &mut self,
@@ -123,9 +116,7 @@ impl ConsensusModule {
         let next = match stage.step {
             _ if is_writing => Next::Continue,
             Step::List(..) | Step::Delete(_) => stage.complete_journal(&self.config, now)?,
-            Step::Search(_) | Step::Fetch(_) => {
-                stage.fetch(&self.config, self.prefers_snapshot, now)
-            }
+            Step::Search(_) | Step::Fetch(_) => stage.fetch(&self.config, now),
         };
         stage.resources.startup.progress.publish(&stage.resources.client.handle());
         if matches!(next, Next::Continue) {
@@ -221,7 +212,7 @@ impl SnapshotJoin {
     }
 
     /// Advances the search for the leader, and the fetch that follows it.
-    fn fetch(&mut self, config: &Config, prefers_snapshot: bool, now: Now) -> Next {
+    fn fetch(&mut self, config: &Config, now: Now) -> Next {
         let Self { resources, recording, journal, introduction, step, .. } = self;
         let StartupContext { directory, settings, archive, progress, fetch_attempts, .. } =
             &mut resources.startup;
@@ -241,8 +232,7 @@ impl SnapshotJoin {
                 let Some(leader) = search.poll(context, now) else { return Next::Continue };
                 let log_end = usable_log_end(directory, recording.as_ref(), settings);
                 if let Some(leader) = leader.filter(|it| log_end < Some(it.log_position)) {
-                    let is_any_wanted = prefers_snapshot && recording.is_none();
-                    let need = if is_any_wanted { Need::IfAny } else { Need::IfPurged(log_end) };
+                    let need = Need::IfPurged(log_end);
                     *step = Step::Fetch(Fetch::new(leader, need, *fetch_attempts));
                     return Next::Continue;
                 }

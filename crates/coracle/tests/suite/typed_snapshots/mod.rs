@@ -31,18 +31,25 @@ fn old_default_snapshots_are_removed_but_neither_the_log_nor_a_requested_snapsho
 }
 
 #[test]
-fn a_member_with_an_empty_disk_joins_from_the_newest_snapshot() {
+fn a_member_with_an_empty_disk_gets_the_whole_log_unless_that_has_a_pause() {
     let mut members = Members::new(12_300, "");
     (0..3).for_each(|id| members.start::<First>(id));
     members.add(5);
-    let position = members.snapshot();
+    members.snapshot();
     members.wipe(2);
     members.start::<First>(2);
     members.await_service(2);
-    assert_eq!(members.snapshots(2), [position]);
-    assert!(members.control(2).snapshot_counter(LogStart) > Some(0));
+    assert_eq!(members.control(2).snapshot_counter(LogStart), Some(0));
+    members.shut_down();
+    (0..3).for_each(|id| members.start::<SecondAlone>(id));
+    members.add(1);
+    members.snapshot();
+    members.wipe(2);
+    // This program can execute the log, but not the release.
+    members.start::<Both>(2);
+    members.await_service(2);
     members.stop(0);
-    assert_eq!(members.add(1), 6);
+    assert_eq!(members.add(1), 7);
 }
 
 #[test]
