@@ -97,6 +97,7 @@ fn pause_and_go_back(members: &mut Members) {
     assert!(rehearse_on_files(members, "fees").unwrap().contains("with a pause converts"));
     assert_eq!(start_all(members, "fees").execute(&()), Ok((count + 1, 2)));
     until(|| (0..3).any(|id| members.log(id).contains("SNAPSHOT_COPIED")));
+    members.wipe(2);
     members.restart(2, "fees");
     shut_down(members);
     for id in 0..3 {
