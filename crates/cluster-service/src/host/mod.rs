@@ -519,6 +519,10 @@ impl Host {
     /// Ignores snapshot requests with flags, which are for standby nodes.
     fn on_action(&mut self, event: &ClusterActionRequest) -> EventOutcome {
         self.event.time = event.timestamp;
+        // No fingerprint follows in an idle log, and the member is ready only after such a vote.
+        if !self.gate.is_open() {
+            self.report_vote();
+        }
         let is_snapshot = event.action == ClusterAction::Snapshot && event.flags == 0;
         if is_snapshot { EventOutcome::Snapshot } else { EventOutcome::Continue }
     }
