@@ -29,11 +29,6 @@ const INTERNAL: &[&str] = &[
     // Between the container, the runner of typed services and the derive macros.
     "coracle_cluster_service::managed",
     "coracle_typed::Stored",
-    // For the model check.
-    "coracle_consensus::Consensus::fingerprint",
-    "coracle_consensus::Introduction::fingerprint",
-    "coracle_consensus::Known::fingerprint",
-    "coracle_consensus::PeerMessage::fingerprint",
 ];
 
 /// Prints each change that can keep a program from compiling.

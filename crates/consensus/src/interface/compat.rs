@@ -63,3 +63,30 @@ forward_to_status! {
     transfer_due() -> Nanos;
     needs_service_position() -> bool;
 }
+
+impl Consensus {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to digest")]
+    pub fn fingerprint(
+        &self,
+        with_fine_steps: bool,
+        rename: Rename<'_>,
+        word: &mut dyn FnMut(i64),
+    ) {
+        self.digest(with_fine_steps, rename, word);
+    }
+}
+
+macro_rules! earlier_name_of_digest {
+    ($($type:ty),*) => {$(
+        impl $type {
+            #[doc(hidden)]
+            #[deprecated(note = "renamed to digest")]
+            pub fn fingerprint(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
+                self.digest(rename, word);
+            }
+        }
+    )*};
+}
+
+earlier_name_of_digest!(PeerMessage, KnownMemberships, Introduction);
