@@ -44,7 +44,8 @@ impl Chunk {
         let index_of = |number: i64| {
             usize::try_from(number - self.before.number).unwrap_or(0).min(self.ends.len())
         };
-        let index = index_of(after.min(last));
+        let after = after.min(last);
+        let index = index_of(after);
         let stored = |index| Mark::stored(after, &self.bytes[self.start(index)..]);
         let start = self.start(index);
         let count = self.ends.partition_point(|end| *end <= start + length).max(index + 1);
