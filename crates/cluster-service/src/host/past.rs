@@ -218,6 +218,14 @@ impl Host {
             None if since == at => format!("its snapshot has {hashes}"),
             None => format!("the events after {since} have led to {hashes}"),
         };
+        let skips = self.managed().and_then(|it| it.skipped().iter().find(|skip| !skip.1));
+        let finding = match skips {
+            Some((position, _)) => format!(
+                "{finding}. If the others have executed what this member was told to skip, run \
+                 `coracle skip PLACE {position} --undo`"
+            ),
+            None => finding,
+        };
         let change = match self.managed() {
             Some(_) => "A change of rules or types needs higher RULES",
             None => "A change of rules or of the state hash needs a switch or a pause",
