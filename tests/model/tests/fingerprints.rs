@@ -2,7 +2,9 @@
 //! leader, within bounds. It runs the real `Recorder` and `Gate` over one committed log: the other
 //! searches of this crate show that members agree on that (docs/internals/fingerprints.md).
 
-use std::collections::HashSet;
+#![allow(clippy::print_stdout)]
+
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 
 use cluster_service::fingerprints::{Gate, State};
@@ -222,7 +224,7 @@ fn spend(count: &mut u8) -> bool {
 
 /// Returns the number of states, or what one of them violates.
 fn search(first: World) -> Result<usize, &'static str> {
-    let (hasher, mut known, mut open) = (RandomState::new(), HashSet::new(), vec![first]);
+    let (hasher, mut known, mut open) = (RandomState::new(), BTreeSet::new(), vec![first]);
     while let Some(world) = open.pop() {
         if let Some(violation) = world.violation {
             return Err(violation);

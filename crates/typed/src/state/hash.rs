@@ -42,7 +42,9 @@ impl Walker {
     /// Names are constants, so the compiler can compute this for a whole struct.
     #[inline]
     fn add_name(&mut self, name: Name) {
-        let add = |hash: u64, word: u64| hash.wrapping_mul(0x0100_0000_01b3).wrapping_add(word);
+        const fn add(hash: u64, word: u64) -> u64 {
+            hash.wrapping_mul(0x0100_0000_01b3).wrapping_add(word)
+        }
         self.names = add(self.names, name.bytes().map(u64::from).fold(1, add));
     }
 }
