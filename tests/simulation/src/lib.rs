@@ -13,7 +13,7 @@
 
 // The derive macros of typed services name `::coracle::typed`.
 extern crate self as coracle;
-use typed;
+extern crate typed;
 
 pub mod cluster;
 mod counters;

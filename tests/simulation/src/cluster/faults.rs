@@ -25,10 +25,7 @@ impl SimulationRun {
         let kind = event.kind;
         self.log(format_args!("{kind:?} (member {member})"));
         match kind {
-            FaultKind::HealLinks => {
-                self.heal_links();
-                self.count_fault(kind);
-            }
+            FaultKind::HealLinks => self.mend_links(),
             FaultKind::LossAndDelay
             | FaultKind::LateDatagrams
             | FaultKind::TruncateDatagrams
@@ -93,6 +90,11 @@ impl SimulationRun {
             _ => return self.make_mistake(kind, member, rng),
         }
         Ok(())
+    }
+
+    fn mend_links(&mut self) {
+        self.heal_links();
+        self.count_fault(FaultKind::HealLinks);
     }
 
     /// Counts an injected fault.

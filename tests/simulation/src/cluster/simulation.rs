@@ -158,14 +158,11 @@ impl SimulationRun {
         let disk_ports = members.iter().map(|member| world.ports(member.observer)).collect();
         arm_failpoints(seed, &plan);
         point::inject_bug(bug.name());
+        let checker =
+            MemberChecker::new(Arc::clone(&oracle), Arc::clone(&votes), plan.quorum(), disk_ports);
         let mut simulation = Self {
             rules: bug.rules(),
-            checker: MemberChecker::new(
-                Arc::clone(&oracle),
-                Arc::clone(&votes),
-                plan.quorum(),
-                disk_ports,
-            ),
+            checker,
             clients: clients.collect(),
             scenario: scenario.clone(),
             snapshot_rng: world.rng("snapshots"),

@@ -3,7 +3,7 @@
 //!
 //! A release has three stages. The operator installs the new program on some *nodes*: members, and
 //! the standby. The operator then watches the cluster. At last all nodes get the program that is
-//! right, and the release ends with the first answer after that. One release is under way at a time.
+//! right, and the release ends with the first answer after that. Releases do not overlap.
 //!
 //! A changed rule concerns one command. So one of the two programs can always replay the whole log.
 
@@ -432,7 +432,8 @@ impl SimulationRun {
     /// Judges a node that has ended by itself. Returns whether the release explains that.
     ///
     /// # Errors
-    /// The node has ended because of its state, but its program is right. Or a migration has ended it.
+    /// The node has ended because of its state, but its program is right.
+    /// Or a migration has ended it.
     pub(in crate::cluster) fn judge_exit(
         &mut self,
         node: usize,
