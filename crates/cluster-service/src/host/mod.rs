@@ -466,6 +466,9 @@ impl Host {
     fn on_batch(&mut self, session: Option<ClusterSessionId>, batch: Batch<'_>) {
         let mut message = self.batched_message.take().unwrap_or_default();
         self.event.position.0 -= batch.len() as i64;
+        // A follower shows its state only between entries, so one receipt does for the batch.
+        let has_receipts_work = self.has_receipts_work;
+        self.has_receipts_work &= self.event.role == Role::Leader || self.gate.receipt().is_some();
         for (header, payload) in batch {
             message.clear();
             message.extend_from_slice(&header.encode());
@@ -474,6 +477,9 @@ impl Host {
             self.deliver(session, &message);
         }
         self.batched_message = Some(message);
+        if std::mem::replace(&mut self.has_receipts_work, has_receipts_work) != has_receipts_work {
+            self.after_command(self.event.position);
+        }
     }
 
     #[inline(always)]
