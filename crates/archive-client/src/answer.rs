@@ -7,6 +7,8 @@ use client::CorrelationId;
 use wire::archive::response::{RecordingDescriptor, RecordingSubscriptionDescriptor};
 use wire::position::{Position, SessionId, StreamId, TermId};
 
+use crate::repair::{Holes, PieceOutcome};
+
 /// A request that was made. [`ArchiveClient::take`](crate::ArchiveClient::take) returns its answer,
 /// of type `T`.
 pub struct Request<T> {
@@ -117,6 +119,9 @@ pub(crate) enum Answer {
     Value(i64),
     Recordings(Vec<Recording>),
     Subscriptions(Vec<RecordingSubscription>),
+    Holes(Holes),
+    Piece(Vec<u8>),
+    PieceOutcome(PieceOutcome),
 }
 
 /// The type of an answer. This crate implements it for the answers to all requests; other crates
@@ -135,7 +140,7 @@ impl AnswerValue {
     fn value(&self) -> Option<i64> {
         match self.0 {
             Answer::Value(value) => Some(value),
-            Answer::Recordings(_) | Answer::Subscriptions(_) => None,
+            _ => None,
         }
     }
 }
@@ -186,7 +191,7 @@ impl FromAnswer for Vec<Recording> {
     fn from_answer(answer: AnswerValue) -> Option<Self> {
         match answer.0 {
             Answer::Recordings(recordings) => Some(recordings),
-            Answer::Value(_) | Answer::Subscriptions(_) => None,
+            _ => None,
         }
     }
 }
@@ -202,7 +207,7 @@ impl FromAnswer for Vec<RecordingSubscription> {
     fn from_answer(answer: AnswerValue) -> Option<Self> {
         match answer.0 {
             Answer::Subscriptions(subscriptions) => Some(subscriptions),
-            Answer::Value(_) | Answer::Recordings(_) => None,
+            _ => None,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use client::CorrelationId;
 use runtime::{Nanos, Now};
+use wire::archive::repair::RepairResponse;
 use wire::archive::response::{
     ArchiveErrorCode, ControlResponse, ControlResponseCode, RecordingDescriptor,
     RecordingSignalEvent, RecordingSubscriptionDescriptor, Response,
@@ -12,6 +13,7 @@ use wire::archive::response::{
 use crate::answer::{Answer, Recording, RecordingSubscription};
 use crate::error::{ArchiveError, RequestError};
 use crate::outbox::Outbox;
+use crate::repair;
 
 /// Maximum length of each of the three queues: results, signals and failures. A full queue drops
 /// its oldest entry.
@@ -29,6 +31,8 @@ pub(crate) enum Expected {
     /// Whether the object of the request exists: 1 if the archive accepts the request, 0 if the
     /// archive refuses it with this code. Any other refusal is an error.
     Existence(ArchiveErrorCode),
+    /// A [`RepairResponse`].
+    Repair,
 }
 
 impl Expected {
@@ -182,7 +186,7 @@ impl Inbox {
     /// Handles one message of the archive. Returns false if the message is malformed, has an
     /// unknown type, is a ping, or is meant for another client.
     pub(crate) fn on_message(&mut self, bytes: &[u8], now: Now) -> bool {
-        let Ok(Some(message)) = Response::decode(bytes) else { return false };
+        let Ok(Some(message)) = Response::decode(bytes) else { return self.on_repair(bytes) };
         let session_id = self.control_session_id;
         match message {
             Response::ControlResponse(response) if response.control_session_id == session_id => {
@@ -203,6 +207,20 @@ impl Inbox {
             }
             _ => return false,
         }
+        true
+    }
+
+    /// Like [`Inbox::on_message`], for a message that Aeron's protocol does not have.
+    fn on_repair(&mut self, bytes: &[u8]) -> bool {
+        let Ok(Some(message)) = RepairResponse::decode(bytes) else { return false };
+        let Some((session_id, id, answer)) = repair::convert(&message) else { return false };
+        let is_expected =
+            self.open.get(&id).is_some_and(|open| matches!(open.expected, Expected::Repair));
+        if session_id != self.control_session_id || !is_expected {
+            return false;
+        }
+        self.open.remove(&id);
+        self.store_result(id, Ok(answer));
         true
     }
 

@@ -27,6 +27,7 @@ mod parameters;
 mod persistent_subscription;
 mod recording_events;
 mod recording_position;
+mod repair;
 mod replay_merge;
 mod requests;
 mod response_replay;
@@ -47,6 +48,8 @@ pub use persistent_subscription::{
 };
 pub use recording_events::{RecordingEvent, RecordingEvents};
 pub use recording_position::RecordingPosition;
+#[doc(hidden)]
+pub use repair::{Holes, PIECE_LENGTH_MAX, PieceOrigin, PieceOutcome};
 pub use replay_merge::{MergeError, MergeParameters, ReplayMerge};
 pub use response_replay::{ResponseReplay, ResponseReplayError};
 pub use runtime::secret::{self, Secret};

@@ -47,6 +47,7 @@ macro_rules! ask {
         $client.ask(id, $name, $expected, bytes)
     }};
 }
+pub(crate) use ask;
 
 impl ArchiveClient {
     /// Starts to record a channel and stream; answers with the id of the archive's subscription.

@@ -10,13 +10,14 @@
 //! | [`event`] | archive to all subscribers | 30 |
 //!
 //! [`catalog`], [`segment`] and [`mark`] describe the files. [`corruption`] describes a counter of
-//! Coracle. Unknown ids, positions, lengths and times are encoded as -1, not as the null value of
-//! SBE (docs/internals/archive-protocol.md).
+//! Coracle, and [`repair`] its messages about holes. Unknown ids, positions, lengths and times are
+//! encoded as -1, not as the null value of SBE (docs/internals/archive-protocol.md).
 
 pub mod catalog;
 pub mod corruption;
 pub mod event;
 pub mod mark;
+pub mod repair;
 pub mod request;
 pub mod response;
 pub mod segment;

@@ -8,9 +8,8 @@
 //! | 16 | position i64 of the first lost frame |
 //! | 24 | end i64: the recording reached at least this position before data was lost |
 //!
-//! The counter is removed when the archive ends, when the recording is purged, and when the
-//! recording is truncated at the first lost frame or before. If the archive finds an earlier lost
-//! frame, a new counter replaces this one.
+//! The counter exists while the recording has a hole: a range of lost frames. When the first hole
+//! changes, a new counter replaces this one.
 
 use crate::bytes::{DecodeError, Reader};
 

@@ -2,6 +2,7 @@
 
 extern crate coracle_wire as wire;
 
+mod archive_repair_golden;
 mod member_reports_golden;
 mod messages_golden;
 mod query_golden;
