@@ -88,6 +88,10 @@
 //! [`Extension::StateVote`], and call `Consensus::drain_fingerprints` after
 //! [`Consensus::drain_log`]. An agent that passes in no votes need not call it.
 //!
+//! **Holes**: pass in the damaged ranges of the log's recording with `Consensus::set_holes`, and
+//! fetch them from other members as the module `repair` allows. An agent that cannot repair passes
+//! in [`ArchiveInput::Rotten`] instead, and the member truncates its log.
+//!
 //! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Extension::Read`], and call
 //! [`Consensus::drain_read_messages`] while [`Status::has_reads`]. A service may answer once it has
 //! reached [`Status::read_position`].
@@ -106,6 +110,8 @@ mod log;
 mod membership;
 mod progress;
 mod read_index;
+#[doc(hidden)]
+pub mod repair;
 mod snapshot;
 mod state;
 #[doc(hidden)]

@@ -1,6 +1,7 @@
 //! Bugs that simulation tests inject into the core: see [`runtime::point::is_bug_injected`].
 
 use consensus::fingerprints::FingerprintRule;
+use consensus::repair::RepairRule;
 use consensus::storage::{StorageRule, StorageRules};
 use consensus::{Consensus, ProgressRule};
 
@@ -30,6 +31,12 @@ const FINGERPRINT_BUGS: [(&str, FingerprintRule); 2] = [
     ("tail-unwitnessed", FingerprintRule::Witness),
 ];
 
+const REPAIR_BUGS: [(&str, RepairRule); 3] = [
+    ("hole-truncates", RepairRule::KeepLog),
+    ("hole-votes-short", RepairRule::VoteWithWholeEnd),
+    ("piece-of-other-term", RepairRule::SameTerm),
+];
+
 /// All rules, unless a simulation test has injected a bug.
 pub(crate) fn storage_rules() -> StorageRules {
     let bug = STORAGE_BUGS.into_iter().find(|(name, _)| runtime::point::is_bug_injected(name));
@@ -41,6 +48,11 @@ pub(crate) fn apply(core: &mut Consensus) {
     for (name, rule) in BUGS {
         if runtime::point::is_bug_injected(name) {
             core.switch_off(rule);
+        }
+    }
+    for (name, rule) in REPAIR_BUGS {
+        if runtime::point::is_bug_injected(name) {
+            core.switch_off_for_repair(rule);
         }
     }
     for (name, rule) in FINGERPRINT_BUGS {

@@ -26,6 +26,7 @@ use crate::log::own_log::Log;
 use crate::log::term::TermTable;
 use crate::membership::member::{Member, Members};
 use crate::membership::{Introduction, KnownMemberships, Membership, Seat};
+use crate::repair::Holes;
 
 /// Gives every member a new id.
 pub type Rename<'a> = &'a dyn Fn(MemberId) -> MemberId;
@@ -90,6 +91,16 @@ impl DigestWriter<'_> {
             self.term(term);
             self.position(acknowledged);
         }
+    }
+
+    /// Leaves out the number of truncations: only its change during the read of a piece has an
+    /// effect, and the model keeps that with the read.
+    fn holes(&mut self, holes: &Holes) {
+        for hole in &holes.ranges {
+            self.position(hole.from);
+            self.position(hole.to);
+        }
+        self.word(-13);
     }
 
     /// Adds the state of the log. The end and the session id of the log publication have an effect
@@ -186,6 +197,7 @@ impl Context {
             // Only liveness checks observe the progress, and they compare no states.
             progress: _,
             loss,
+            holes,
             state,
             control,
             // They have a model check of their own.
@@ -230,6 +242,7 @@ impl Context {
         writer.term(votes.candidate());
         writer.term(votes.promised());
         writer.loss(*loss);
+        writer.holes(holes);
         electorate.known.constraints().for_each(|known| known.write_digest(writer));
         self.write_memberships(leads || follows, writer);
         writer.maybe_member(*leader);

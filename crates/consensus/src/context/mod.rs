@@ -24,6 +24,7 @@ use crate::log::term::{Incoherent, TermRecord, TermTable};
 use crate::membership::member::Members;
 use crate::membership::{KnownMemberships, Membership};
 use crate::progress::Progress;
+use crate::repair::Holes;
 use crate::snapshot::recovery::Recovery;
 use crate::state::ReplicatedState;
 use crate::state::control::{Control, ModuleState};
@@ -146,6 +147,7 @@ pub(crate) struct Context {
     pub(crate) progress: Progress,
     /// The part of the log that was lost and is not recovered yet (H1).
     pub(crate) loss: Option<Loss>,
+    pub(crate) holes: Holes,
     pub(crate) state: ReplicatedState,
     pub(crate) control: Control,
     pub(crate) fingerprints: Recorder,
@@ -190,6 +192,7 @@ impl Context {
             },
             progress: Progress::new(term),
             loss: recovery.loss,
+            holes: Holes::new(&recovery.terms, recovery.recorded),
             state: ReplicatedState::new(&config),
             control: Control::new(),
             fingerprints: Recorder::new(
@@ -252,10 +255,10 @@ impl Context {
     }
 
     /// Whether this member may become candidate: no other member is the appointed leader, and this
-    /// one has not lost a part of its log (H1).
+    /// one has neither lost a part of its log (H1), nor a needed hole (R3).
     pub(crate) fn may_be_candidate(&self) -> bool {
         let is_other_appointed = self.config.appointed_leader.is_some_and(|id| id != self.id());
-        !is_other_appointed && !self.is_non_voting()
+        !is_other_appointed && !self.is_non_voting() && !self.stands_back()
     }
 
     /// Whether an election waits for the report and the vote of a member, until a timeout. It does
@@ -309,9 +312,11 @@ impl Context {
         }
     }
 
-    /// A canvass position with the log term and append position of this member.
+    /// A canvass position with the log term and append position of this member. A leader counts
+    /// that position as an acknowledgement, so it ends where a needed hole begins (R4).
     pub(crate) fn canvass_position(&self) -> PeerMessage {
-        let (log_leadership_term_id, log_position) = self.own_log();
+        let (log_leadership_term_id, end) = self.own_log();
+        let log_position = self.unacknowledged_hole().map_or(end, |hole| hole.from.min(end));
         PeerMessage::CanvassPosition(CanvassPosition {
             log_leadership_term_id,
             log_position,

@@ -205,8 +205,13 @@ impl Waits {
             self.failures = (self.failures + 1).min(FAILURES_MAX);
             self.own_failures = (self.own_failures + 1).min(FAILURES_MAX);
         } else if after == E::Closed {
-            (self.failures, self.own_failures) = (0, 0);
+            self.forget_failures();
         }
+    }
+
+    /// Returns to the configured timeouts.
+    pub(crate) const fn forget_failures(&mut self) {
+        (self.failures, self.own_failures) = (0, 0);
     }
 
     /// Called when a leader has committed an entry of its term. The cluster's election has then

@@ -133,8 +133,12 @@ fn accept_proposal(ctx: &mut Context, candidate: MemberId) -> bool {
     ctx.record_proposal(&membership)
 }
 
-/// Answers a request: `vote` is true for the candidate, and false against it.
+/// Answers a request: `vote` is true for the candidate, and false against it. A member with a
+/// needed hole cannot win in its place, and so does not vote against it (R3).
 fn send_vote(ctx: &mut Context, request: &RequestVote, vote: bool) {
+    if !vote && ctx.stands_back() {
+        return;
+    }
     let (log_leadership_term_id, log_position) = ctx.own_log();
     ctx.send(
         request.candidate_member_id,
@@ -177,7 +181,7 @@ pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Ele
         return None;
     }
     // Whether this member's log is newer than that of the candidate.
-    let is_newer = ctx.own_log() > (request.log_leadership_term_id, request.log_position);
+    let is_newer = ctx.voting_log() > (request.log_leadership_term_id, request.log_position);
     if !is_newer && !accept_proposal(ctx, request.candidate_member_id) {
         return None;
     }

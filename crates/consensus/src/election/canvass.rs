@@ -13,7 +13,6 @@ use crate::context::digest::DigestWriter;
 use crate::context::waits::{Wait, is_due};
 use crate::context::{Context, Halt};
 use crate::election::leadership::{Role, VerifiedLeader};
-use crate::interface::action::ArchiveAction;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::{NewLeadershipTerm, PeerMessage};
@@ -552,7 +551,7 @@ fn finish(
             return Election::Halted;
         }
         ctx.counters.truncations += 1;
-        ctx.out.archive(ArchiveAction::Truncate { position });
+        ctx.truncate(position);
         return Election::Truncation(Truncation { position, drop_from });
     }
     if let Some(term) = drop_from {
@@ -589,6 +588,7 @@ impl Truncation {
                     ctx.drop_terms(term);
                 }
                 ctx.drop_terms_past_end();
+                ctx.holes.on_truncated(ctx.log.recorded);
                 loss::on_truncated(ctx, ctx.log.recorded);
                 enter(ctx)
             }

@@ -35,6 +35,8 @@ use older_terms::OlderTerms;
 
 #[derive(Clone, Debug)]
 enum Step {
+    /// FOLLOWER_LOG_REPLICATION: waits until the needed holes of the log are repaired (R4).
+    Repair,
     /// FOLLOWER_LOG_REPLICATION: asks the leader for the terms that the next copy will cover.
     Listing(Box<OlderTerms>),
     /// FOLLOWER_LOG_REPLICATION: copies the leader's log up to `stop`. `record_after` is `None`
@@ -107,7 +109,9 @@ fn request_catchup(ctx: &mut Context, leader: MemberId, term: LeadershipTermId) 
 impl Follower {
     pub(crate) fn state(&self) -> ElectionState {
         match &self.step {
-            Step::Listing(_) | Step::Replication { .. } => ElectionState::FollowerLogReplication,
+            Step::Repair | Step::Listing(_) | Step::Replication { .. } => {
+                ElectionState::FollowerLogReplication
+            }
             Step::Replay(_) => ElectionState::FollowerReplay,
             Step::Catchup { join: Join::Subscribing, .. } => ElectionState::FollowerCatchupInit,
             Step::Catchup { join: Join::Joined, .. } => ElectionState::FollowerCatchup,
@@ -373,7 +377,7 @@ impl Follower {
             Step::Catchup { .. } => self.advance_catchup(ctx, timeout),
             Step::LogJoin(_) => self.advance_join(ctx, timeout),
             Step::Following if self.is_stuck(ctx) => restart(ctx),
-            Step::Following => Election::Follower(self),
+            Step::Repair | Step::Following => Election::Follower(self),
         }
     }
 
@@ -540,6 +544,10 @@ impl Follower {
     }
 
     fn is_copying(&self) -> bool {
-        matches!(self.step, Step::Listing(_) | Step::Replication { .. })
+        matches!(self.step, Step::Repair | Step::Listing(_) | Step::Replication { .. })
+    }
+
+    pub(crate) fn awaits_repair(&self) -> bool {
+        matches!(self.step, Step::Repair)
     }
 }

@@ -207,6 +207,9 @@ pub(crate) fn leave_ballot(ctx: &mut Context) -> Election {
 /// Continues the election once the log is closed and its recording ends at `recorded`. Halts this
 /// member if the recording lacks committed entries, unless their loss is known.
 fn on_log_left(ctx: &mut Context, recorded: Position) -> Election {
+    // The archive may have answered before it corrected the end.
+    let repaired_end = ctx.holes.repaired_end.take().filter(|_| recorded == ctx.log.recorded);
+    let recorded = repaired_end.unwrap_or(recorded);
     if recorded < ctx.log.committed() && ctx.loss.is_none() {
         ctx.halt(Halt::RecordingLost { recorded, committed: ctx.log.committed() });
         return Election::Halted;
@@ -220,8 +223,9 @@ fn on_log_left(ctx: &mut Context, recorded: Position) -> Election {
 ///
 /// If a part of the recording is corrupt, the member truncates it and then enters the canvass.
 /// Otherwise a member of a cluster with several members enters the canvass at once. The only member
-/// of a cluster becomes leader, or halts if it may not lead alone.
-fn begin(ctx: &mut Context) -> Election {
+/// of a cluster becomes leader, or halts if it may not lead alone. With a needed hole it waits in
+/// the canvass (R3).
+pub(crate) fn begin(ctx: &mut Context) -> Election {
     ctx.leadership.role = Role::Follower;
     if let Some(truncation) = loss::truncate_corrupt_part(ctx) {
         return truncation;
@@ -229,7 +233,7 @@ fn begin(ctx: &mut Context) -> Election {
     // The next candidate term must be above all terms that this member knows.
     let floor = ctx.leadership.term.max(ctx.log.terms.last());
     ctx.votes.raise(floor);
-    if ctx.members.len() == 1 {
+    if ctx.members.len() == 1 && !ctx.stands_back() {
         // `next` returns `None` if the term id would overflow.
         let Some(term) = ctx.votes.candidate().next() else { return Election::Halted };
         let membership = ctx.membership_in(term);

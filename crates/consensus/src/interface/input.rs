@@ -248,7 +248,8 @@ pub enum ArchiveInput {
         /// The new end of this member's recording.
         position: Position,
     },
-    /// The recording of the log is corrupt: it cannot be read from this position on.
+    /// The recording of the log is corrupt: it cannot be read from this position on. The member
+    /// truncates it there, and copies the rest from a leader (rules H1 to H4).
     Rotten {
         /// Where the first corrupt or missing frame begins.
         position: Position,

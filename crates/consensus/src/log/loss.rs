@@ -1,9 +1,9 @@
 //! The recovery of a member that lost a part of its log: rules H1 to H4 of
 //! docs/internals/election.md.
 //!
-//! A member whose recording is corrupt no longer has all entries that it acknowledged. Some of them
-//! may have been committed because of its acknowledgement. No committed entry is lost if the member
-//! follows these rules:
+//! A member that gives up a hole (see [`crate::repair`]), or its log for a snapshot, no longer has
+//! all entries that it acknowledged. Some of them may have been committed because of its
+//! acknowledgement. No committed entry is lost if the member follows these rules:
 //!
 //! - **H1** Until it has recovered, it neither votes nor becomes candidate. So the voters of every
 //!   later leader have everything that they acknowledged. Each quorum that committed an entry
@@ -35,7 +35,7 @@ use crate::context::{Context, Halt};
 use crate::election::Election;
 use crate::election::canvass::Truncation;
 use crate::election::restart;
-use crate::interface::action::{ArchiveAction, Persist};
+use crate::interface::action::Persist;
 use crate::interface::id::LeadershipTermId;
 
 /// The part of the log that this member lost and has to recover.
@@ -106,7 +106,7 @@ pub(crate) fn truncate_corrupt_part(ctx: &mut Context) -> Option<Election> {
         on_truncated(ctx, position);
         return None;
     }
-    ctx.out.archive(ArchiveAction::Truncate { position });
+    ctx.truncate(position);
     Some(Election::Truncation(Truncation::new(position)))
 }
 

@@ -58,6 +58,8 @@ impl Context {
         let has_to_replay = self.history.is_node_start
             && self.reports().any(|it| has_flag(it, HAS_SERVED) && it.service_position > position);
         match (progress.stall.0, progress.gave_way) {
+            // With the last rank, no member waits for this one (R3).
+            _ if self.stands_back() => Rank::StateDiffers,
             (StallCause::StateDiffers, _) => Rank::StateDiffers,
             (_, Some(last)) if !last.is_back => Rank::Stalled,
             // All followers lack the log if the fault is in the link of the leader.

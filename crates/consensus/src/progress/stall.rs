@@ -312,6 +312,7 @@ impl Context {
         self.keeps_up()
             && !matches!(election, Election::Starting)
             && !self.is_non_voting()
+            && !self.stands_back()
             && !observation.is_out_of_memory
             && !observation.is_joining
     }

@@ -41,6 +41,9 @@ pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election 
         pace: Pace::default(),
         step: Step::Replay(None),
     };
+    if ctx.unacknowledged_hole().is_some() {
+        return Election::Follower(Follower { step: Step::Repair, ..follower });
+    }
     let (log_term, recorded) = ctx.own_log();
     let source = message.leader_recording_id;
     if log_term < term {

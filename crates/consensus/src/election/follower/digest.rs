@@ -54,6 +54,7 @@ impl Follower {
                 writer.word(join.code());
             }
             Step::Following => writer.word(5),
+            Step::Repair => writer.word(7),
             Step::Listing(terms) => {
                 writer.word(6);
                 terms.digest(writer);
