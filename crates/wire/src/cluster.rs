@@ -32,6 +32,8 @@ pub mod egress;
 #[doc(hidden)]
 pub mod feed;
 #[doc(hidden)]
+pub mod files;
+#[doc(hidden)]
 pub mod fingerprint;
 pub mod identity;
 pub mod ingress;

@@ -13,7 +13,7 @@ pub const EVENT_LENGTH_MAX: usize = 100 << 10;
 pub const HEADER_LENGTH: usize = 16;
 
 /// The end of an event; by default the beginning of a feed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark {
     /// Events count from 1.
     pub number: i64,

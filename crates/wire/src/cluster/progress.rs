@@ -129,7 +129,8 @@ impl StallCause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberCondition {
-    /// The member leads or follows, its election is complete, and it is not stalled.
+    /// The member leads or follows, its election is complete, it is not stalled, and it has all
+    /// its files.
     Sound,
     /// The member runs, but makes no progress.
     Stalled(StallCause),
@@ -140,6 +141,9 @@ pub enum MemberCondition {
     /// The member has never sent a report, and would send this follower no other message either: it
     /// is down, or runs Aeron or an earlier version of Coracle.
     Unknown,
+    /// The member is in service, but lacks events of the feed that others may have, or cannot
+    /// write them.
+    Incomplete,
 }
 
 impl MemberCondition {
@@ -152,6 +156,7 @@ impl MemberCondition {
             Self::Unheard => -1,
             Self::Electing => -2,
             Self::Unknown => -3,
+            Self::Incomplete => -4,
         }
     }
 
@@ -162,6 +167,7 @@ impl MemberCondition {
             Ok(0) => Self::Sound,
             Ok(-1) => Self::Unheard,
             Ok(-2) => Self::Electing,
+            Ok(-4) => Self::Incomplete,
             Ok(code) if code > 0 => Self::Stalled(StallCause::from_code(code)),
             _ => Self::Unknown,
         }
@@ -195,6 +201,8 @@ pub const ABLE: i32 = 2;
 pub const GAVE_WAY: i32 = 4;
 /// Flag of a [`ProgressReport`]: the sender has been in service since its start.
 pub const HAS_SERVED: i32 = 8;
+/// Flag of a [`ProgressReport`]: see [`MemberCondition::Incomplete`].
+pub const INCOMPLETE: i32 = 256;
 
 messages! {
     /// Messages about progress, between members on the consensus stream.
@@ -262,8 +270,8 @@ mod tests {
     fn each_condition_is_found_by_its_code() {
         use MemberCondition as C;
         let stalled = [StallCause::Recording, StallCause::Unknown(99)].map(C::Stalled);
-        for condition in [C::Sound, C::Unheard, C::Electing, C::Unknown].into_iter().chain(stalled)
-        {
+        let others = [C::Sound, C::Unheard, C::Electing, C::Unknown, C::Incomplete];
+        for condition in others.into_iter().chain(stalled) {
             assert_eq!(C::from_code(condition.code()), condition);
         }
         assert_eq!(C::from_code(i64::MAX), C::Unknown);

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
 use coracle_wire::cluster::feed::FeedMessage;
+use coracle_wire::cluster::files::FileMessage;
 use coracle_wire::cluster::fingerprint::FingerprintMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
@@ -57,6 +58,11 @@ fn markers_fingerprints_and_votes_are_decoded_to_their_fields() {
     assert_fields(include_str!("data/fingerprint.txt"), |bytes| {
         format!("{:?}", FingerprintMessage::decode(bytes))
     });
+}
+
+#[test]
+fn the_messages_about_the_files_of_a_snapshot_are_decoded_to_their_fields() {
+    assert_fields(include_str!("data/files.txt"), |it| format!("{:?}", FileMessage::decode(it)));
 }
 
 #[test]

@@ -32,6 +32,15 @@ crate::counters! {
     FEED_OLDEST = 881, "Feed oldest event" => "service_feed_oldest_event";
     /// Length of the files of the feed.
     FEED_BYTES = 882, "Feed bytes" => "service_feed_bytes";
-    /// Runs of events that this member still has to copy from another.
+    /// Runs of events that this member still has to copy from another; 1 until it has listed its
+    /// files. The member is ready only at 0.
     FEED_GAPS = 883, "Feed gaps" => "service_feed_gaps";
+    /// The events in those runs.
+    FEED_MISSING = 884, "Feed missing events" => "service_feed_missing_events";
+    /// Events that the retention would keep, and that no member has.
+    FEED_LOST = 885, "Feed lost events" => "service_feed_lost_events";
+    /// Files in the folder of the feed that do not lead to its newest event, and are not served.
+    FEED_FOREIGN = 886, "Feed foreign files" => "service_feed_foreign_files";
+    /// Why the files of the feed cannot be written: 0 they can, 1 no space, 2 another error.
+    FEED_WRITE_FAILURE = 887, "Feed write failure" => "service_feed_write_failure";
 }
