@@ -54,6 +54,9 @@ pub struct Observation {
     pub state_differs: bool,
     /// Whether this member copies a snapshot, to join from it.
     pub is_joining: bool,
+    /// Whether a service lacks files that others may have, or cannot write its own. The member then
+    /// is not sound, but takes part in all else.
+    pub is_incomplete: bool,
 }
 
 /// The facts from which health checks, metrics and events follow. The counters of

@@ -4,7 +4,7 @@
 //! them, this member knows only the messages of the election and of the replication.
 
 use wire::cluster::progress::{
-    ABLE, GAVE_WAY, HAS_SERVED, IN_SERVICE, MemberCondition, ProgressReport, StallCause,
+    ABLE, GAVE_WAY, HAS_SERVED, IN_SERVICE, INCOMPLETE, MemberCondition, ProgressReport, StallCause,
 };
 use wire::time::{Nanos, Now};
 
@@ -184,11 +184,12 @@ impl Context {
                 false => MemberCondition::Unknown,
             };
         };
-        condition(report.stall, has_flag(report, IN_SERVICE))
+        condition(report.stall, has_flag(report, IN_SERVICE), has_flag(report, INCOMPLETE))
     }
 
     pub(super) fn own_condition(&self, election: &Election) -> MemberCondition {
-        condition(self.progress.stall.0, is_in_service(election))
+        let is_incomplete = self.progress.observation.is_incomplete;
+        condition(self.progress.stall.0, is_in_service(election), is_incomplete)
     }
 
     pub(super) fn sound_count(&self, election: &Election) -> usize {
@@ -204,6 +205,7 @@ impl Context {
         let flags = [
             (IN_SERVICE, is_in_service(election)),
             (ABLE, is_able),
+            (INCOMPLETE, progress.observation.is_incomplete),
             (GAVE_WAY, progress.gave_way.is_some_and(|last| last.term == term)),
             (HAS_SERVED, !self.history.is_node_start),
         ];
@@ -233,8 +235,9 @@ impl Context {
     }
 }
 
-const fn condition(stall: StallCause, is_in_service: bool) -> MemberCondition {
+const fn condition(stall: StallCause, is_in_service: bool, is_incomplete: bool) -> MemberCondition {
     match stall {
+        StallCause::None if is_in_service && is_incomplete => MemberCondition::Incomplete,
         StallCause::None if is_in_service => MemberCondition::Sound,
         StallCause::None => MemberCondition::Electing,
         cause => MemberCondition::Stalled(cause),
