@@ -31,6 +31,8 @@ pub mod point;
 pub mod ports;
 pub mod random;
 pub mod secret;
+#[doc(hidden)]
+pub mod snapshot_files;
 pub mod utc;
 pub mod wal;
 
