@@ -69,6 +69,8 @@ pub(super) struct Chain {
     strays: BTreeMap<Span, u64>,
     /// The notes of losses in the folder.
     notes: BTreeSet<Span>,
+    /// Those of expiries.
+    pub(super) expiries: BTreeSet<Span>,
     /// What to create (true) or remove in the folder, until the caller takes it.
     pub(super) changes: Vec<(Name, bool)>,
     /// Files to check before all others, until the caller takes them.
@@ -161,6 +163,7 @@ impl Chain {
         match name {
             Name::Events(span) if self.has_file(span) && !self.is_absent(span.last.number) => {}
             Name::Events(span) => drop(self.strays.insert(span, length)),
+            Name::Expired(span) => drop(self.expiries.insert(span)),
             Name::Lost(span) => {
                 self.notes.insert(span);
                 let link = self.links.get(&span.last.number).filter(|it| it.span.last == span.last);
@@ -175,6 +178,7 @@ impl Chain {
             Name::Events(span) if self.has_file(span) => self.set_lacking(span, None),
             Name::Events(span) => drop(self.strays.remove(&span)),
             Name::Lost(span) => drop(self.notes.remove(&span)),
+            Name::Expired(span) => drop(self.expiries.remove(&span)),
         }
     }
 
@@ -183,6 +187,11 @@ impl Chain {
         let absent = self.lacking.iter().filter(|it| it.1.is_absent).map(|it| *it.0);
         for number in absent.collect::<Vec<_>>() {
             self.resolve_from(number);
+        }
+        for Span { last, .. } in self.expiries.clone() {
+            if self.links.get(&last.number).is_some_and(|it| it.span.last == last) {
+                self.give_up_expired(last.number);
+            }
         }
         while let Some((span, length)) = self.first_stray(self.start(), |_| true) {
             self.strays.remove(&span);
@@ -243,15 +252,7 @@ impl Chain {
     /// One rule decides what is deleted and what is lacking, so nothing is copied to be deleted.
     pub(super) fn expire(&mut self, Retention { bytes_max, time_min, number_min }: Retention) {
         let is_old = |last: Mark| last.time < time_min || last.number <= number_min;
-        while let Some((&number, &link)) = self.links.first_key_value()
-            && (is_old(link.span.last) || self.bytes.saturating_sub(link.length) >= bytes_max)
-        {
-            self.changes
-                .extend((!self.is_absent(number)).then_some((Name::Events(link.span), false)));
-            self.links.remove(&number);
-            self.lacking.remove(&number);
-            self.bytes = self.bytes.saturating_sub(link.length);
-        }
+        self.remove_oldest(|last, later_bytes| is_old(last) || later_bytes >= bytes_max);
         // A member that joins from a snapshot cannot prove its own old files. So an unproven file
         // goes too, but only if it could be an expired one, and the limits would delete it.
         let start = self.start();
@@ -263,9 +264,14 @@ impl Chain {
             self.strays.remove(&span);
             self.changes.push((Name::Events(span), false));
         }
-        while let Some(note) = self.notes.first().filter(|it| it.last.number <= start.number) {
-            self.remove_note(note.last);
-        }
+    }
+
+    /// Stops wanting the events up to this number, which have expired elsewhere or earlier. That
+    /// deletes no file: if there is one among them, nothing changes, and the result is false.
+    pub(super) fn give_up_expired(&mut self, number: i64) -> bool {
+        let is_possible = self.is_before_all_files(number);
+        self.remove_oldest(|last, _| is_possible && last.number <= number);
+        is_possible
     }
 
     /// Oldest first.
@@ -292,6 +298,30 @@ impl Chain {
             let is_open = lacking.is_some_and(|it| it.is_absent && it.hope != Hope::Lost);
             !is_open || link.count == 1 || span.last.number <= link.span.before.number
         })
+    }
+
+    /// `has_expired` gets the last mark of a link, and the length of all later ones.
+    fn remove_oldest(&mut self, has_expired: impl Fn(Mark, u64) -> bool) {
+        let mut newest = None;
+        while let Some((&number, &link)) = self.links.first_key_value()
+            && has_expired(link.span.last, self.bytes.saturating_sub(link.length))
+        {
+            if !self.is_absent(number) {
+                self.changes.push((Name::Events(link.span), false));
+            }
+            self.links.remove(&number);
+            self.lacking.remove(&number);
+            (self.bytes, newest) = (self.bytes.saturating_sub(link.length), Some(link.span));
+        }
+        let Some(span) = newest else { return };
+        while let Some(note) = self.notes.first().filter(|it| it.last.number <= span.last.number) {
+            self.remove_note(note.last);
+        }
+        // The note before stays, because the new one is not durable yet.
+        let older: Vec<Span> = self.expiries.range(..span).rev().skip(1).copied().collect();
+        self.expiries.retain(|it| !older.contains(it));
+        self.changes.extend(older.into_iter().map(|it| (Name::Expired(it), false)));
+        self.changes.extend(self.expiries.insert(span).then_some((Name::Expired(span), true)));
     }
 
     fn strays_ending(&self, last: Mark) -> impl Iterator<Item = (Span, u64)> {
@@ -475,6 +505,18 @@ mod tests {
         assert_eq!(lacks(&chain), [(371, 400)]);
         chain.on_copied(file(400), 1);
         assert_eq!(chain.list(), list);
+    }
+
+    #[test]
+    fn events_that_have_expired_since_the_snapshot_are_not_lacking() {
+        let mut first = chain(&list(4), &[10, 20, 30, 40].map(file));
+        first.expire(Retention { bytes_max: 2, ..Retention::ALL });
+        assert_eq!(first.changes.last(), Some(&(Name::Expired(file(20)), true)));
+        let foreign = Span { last: Mark { checksum: 1, ..mark(30) }, ..file(30) };
+        let mut chain = chain(&list(4), &[file(40)]);
+        [file(20), foreign].into_iter().for_each(|it| chain.on_added(Name::Expired(it), 0));
+        chain.resolve();
+        assert_eq!(lacks(&chain), [(21, 30)]);
     }
 
     #[test]

@@ -29,6 +29,9 @@ pub(super) enum Name {
     Events(Span),
     /// An empty file. It keeps a loss among these events visible across a restart.
     Lost(Span),
+    /// An empty file. These events and all before them have expired, although an older snapshot
+    /// may name them.
+    Expired(Span),
 }
 
 impl Name {
@@ -36,13 +39,15 @@ impl Name {
         match self {
             Self::Events(span) => span.name(),
             Self::Lost(span) => span.name() + ".lost",
+            Self::Expired(span) => span.name() + ".expired",
         }
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
-        match text.strip_suffix(".lost") {
-            Some(text) => Span::parse(text.as_bytes()).map(Self::Lost),
-            None => Span::parse(text.as_bytes()).map(Self::Events),
+        match text.rsplit_once('.')? {
+            (name, "lost") => Span::parse(name.as_bytes()).map(Self::Lost),
+            (name, "expired") => Span::parse(name.as_bytes()).map(Self::Expired),
+            _ => Span::parse(text.as_bytes()).map(Self::Events),
         }
     }
 }

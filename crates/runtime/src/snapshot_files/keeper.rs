@@ -497,14 +497,15 @@ impl Keeper {
         }
         let is_open = search.is_open || search.is_unreadable;
         let has_expired = !is_open && search.expired > 0 && search.expired == search.answered;
-        let may_have_expired = || self.chain.is_before_all_files(number);
-        if has_expired && may_have_expired() {
-            return self.chain.expire(Retention { number_min: number, ..Retention::ALL });
+        if has_expired && self.chain.give_up_expired(number) {
+            return;
         }
         let next = match hope {
             _ if is_open && search.answered == 0 => Hope::Untried,
             _ if is_open => Hope::Tried,
-            Hope::Denied if self.is_behind && may_have_expired() => Hope::Denied,
+            Hope::Denied if self.is_behind && self.chain.is_before_all_files(number) => {
+                Hope::Denied
+            }
             Hope::Denied | Hope::Lost => Hope::Lost,
             Hope::Untried | Hope::Tried => Hope::Denied,
         };

@@ -23,7 +23,8 @@ pub struct Verified {
     pub foreign: Vec<String>,
 }
 
-/// Reads all files of a snapshot, and the older ones that lead to them.
+/// Reads all files of a snapshot, and the older ones that lead to them. Events that have expired
+/// since, as a keeper has noted in the folder, are not lacking.
 ///
 /// # Errors
 /// The folder cannot be listed, or a file cannot be opened.
@@ -32,6 +33,9 @@ pub fn verify(files: &dyn Files, folder: &Path, list: &FileList) -> io::Result<V
     chain.adopt(list);
     disk::list(files, folder)?.into_iter().for_each(|it| chain.on_added(it.0, it.1));
     chain.resolve();
+    if chain.expiries.last().is_some_and(|it| it.last.number > list.end.number) {
+        chain.give_up_expired(list.end.number);
+    }
     for span in chain.links.values().map(|it| it.span).collect::<Vec<_>>() {
         if chain.is_absent(span.last.number) {
             continue;
@@ -55,6 +59,11 @@ pub fn verify(files: &dyn Files, folder: &Path, list: &FileList) -> io::Result<V
 pub fn put_back(files: &dyn Files, from: &Path, to: &Path) -> io::Result<usize> {
     let mut count = 0;
     for (name, _) in disk::list(files, from)? {
+        if matches!(name, Name::Expired(_)) && files.entry(&to.join(name.text()))?.is_none() {
+            create_durable_directory(files, to)?;
+            files.create(&to.join(name.text()))?;
+            files.sync_directory(to)?;
+        }
         let Name::Events(span) = name else { continue };
         let own = read(files, to, span)?;
         let is_whole = |it: &Stored| it.error.is_none() && mend(span, &[&it.bytes]).is_whole();
