@@ -198,6 +198,19 @@ impl Store {
         }
     }
 
+    pub(crate) fn damage(&self, path: &Path, offset: usize, bytes: &[u8]) {
+        if let Some(Node::File(inode)) = lock(&self.paths).get(path) {
+            inode.damage(offset, bytes);
+        }
+    }
+
+    pub(crate) fn durable_bytes(&self, path: &Path) -> Option<Vec<u8>> {
+        match lock(&self.durable).get(path)? {
+            Node::File(inode) => Some(inode.durable_bytes()),
+            Node::Directory => None,
+        }
+    }
+
     /// Flips one bit in one of the files that `is_candidate` selects. Never changes a zero byte,
     /// because most zero bytes are unused space. Returns the path of the file and the offset of the
     /// byte, or `None` if these files contain only zeros.

@@ -67,6 +67,18 @@ impl World {
         self.hosts[host.0].store.corrupt_file(&mut self.rng, is_candidate)
     }
 
+    /// Overwrites bytes of a file as a failing disk does: no process notices it, and a power cut
+    /// does not undo it. Bytes beyond the end of the file are left out.
+    pub fn damage_file(&mut self, host: HostId, path: &Path, offset: usize, bytes: &[u8]) {
+        self.hosts[host.0].store.damage(path, offset, bytes);
+    }
+
+    /// The content of a file at its last sync; `None` if its name is not durable.
+    #[must_use]
+    pub fn durable_bytes(&self, host: HostId, path: &Path) -> Option<Vec<u8>> {
+        self.hosts[host.0].store.durable_bytes(path)
+    }
+
     /// The faults of the disk of a host.
     #[must_use]
     pub fn disk_faults(&self, host: HostId) -> &DiskFaults {

@@ -301,6 +301,36 @@ impl Inode {
         Some(at as u64)
     }
 
+    /// Changes bytes on the disk itself, so that no power cut brings the old ones back. The file
+    /// keeps its length and its modification time.
+    pub(crate) fn damage(&self, offset: usize, bytes: &[u8]) {
+        let mut state = lock(&self.state);
+        let length = state.content.length() as usize;
+        for (at, &byte) in (offset..length).zip(bytes) {
+            state.content.write_at(&[byte], at);
+            let block = state.durable.blocks.get_mut(&(at as u64 / BLOCK_LENGTH));
+            if let Some(saved) = block.and_then(|it| it.get_mut(at % BLOCK_LENGTH as usize)) {
+                *saved = byte;
+            }
+        }
+    }
+
+    /// The content at the last sync.
+    pub(crate) fn durable_bytes(&self) -> Vec<u8> {
+        let state = lock(&self.state);
+        let mut bytes = vec![0; state.durable.length as usize];
+        if matches!(state.content, Content::Plain(_)) {
+            state.content.read_at(&mut bytes, 0);
+        }
+        for (block, target) in (0_u64..).zip(bytes.chunks_mut(BLOCK_LENGTH as usize)) {
+            if let Some(saved) = state.durable.blocks.get(&block) {
+                target.fill(0);
+                copy_prefix(saved, target);
+            }
+        }
+        bytes
+    }
+
     /// Loses a random part of the blocks that are not durable. `append_rng` decides about bytes
     /// that were appended to the last durable block, and `rng` about everything else.
     pub(crate) fn power_cut(&self, rng: &mut Rng, append_rng: &mut Rng) {

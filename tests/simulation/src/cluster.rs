@@ -35,7 +35,9 @@ mod careless_operator;
 mod checker;
 mod client_process;
 mod clients;
+mod clocks;
 mod contents;
+mod damage;
 mod disk_faults;
 mod encryption;
 mod faults;
@@ -58,9 +60,11 @@ mod node;
 mod node_thread;
 mod operator;
 mod oracle;
+mod pieces;
 mod plan;
 mod processes;
 mod queries;
+mod readiness;
 mod records;
 mod recovery;
 mod reports;
@@ -171,7 +175,14 @@ impl Outcome {
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, u64)> {
         let mut rows = self.totals.rows();
-        rows.extend(FaultKind::ALL.iter().map(|&kind| (kind.name(), self.fault_count(kind))));
+        let is_listed =
+            |kind: &&_| !FaultKind::THREATS.contains(kind) || self.fault_count(**kind) > 0;
+        rows.extend(
+            FaultKind::ALL
+                .iter()
+                .filter(is_listed)
+                .map(|&kind| (kind.name(), self.fault_count(kind))),
+        );
         rows.extend(
             self.failpoint_counts.iter().map(|(point, count)| (point.description(), *count)),
         );

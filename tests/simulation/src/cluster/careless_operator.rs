@@ -171,6 +171,7 @@ impl SimulationRun {
             (self.members[member].start_at, self.members[member].backup) = (Nanos::MAX, None);
         }
         lock(&self.oracle).on_fork();
+        self.trust_clock_of(leader);
         let forgotten = others.swap_remove(draw_index(rng, others.len()));
         if copy.is_some() {
             self.log("the members are restored from the backup");
@@ -268,6 +269,7 @@ impl SimulationRun {
         !self.plan.is_hostile
             && self.plan.listed_member_count() == self.members.len()
             && self.checker.update_corrupt_members(self.world.elapsed()).is_empty()
+            && !self.has_damage()
             && self.members.iter().all(|it| !it.has_lost_disk && it.disk_fault.is_none())
             && hosts.into_iter().all(|host| self.identity_on(host).is_some())
     }

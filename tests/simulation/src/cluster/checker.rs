@@ -11,6 +11,7 @@ use super::LEADERLESS_TIMEOUTS_MAX;
 use super::frames::Disk;
 use super::node::{CoreView, leader_timeout};
 use super::oracle::Oracle;
+use super::pieces::Scar;
 use super::recovery::RecoveryTimes;
 use super::votes::Votes;
 use super::{records, retention};
@@ -268,7 +269,23 @@ impl MemberChecker {
     /// this after a power cut. The old ports belong to a simulated process on the member's host,
     /// and the power cut has ended that process.
     pub(super) fn set_disk(&mut self, member: usize, ports: Ports) {
-        self.members[member].disk = Disk::new(ports);
+        let disk = &mut self.members[member].disk;
+        disk.scars = std::mem::replace(disk, Disk::new(ports)).scars;
+    }
+
+    /// All damage that the test has done to the pieces of a member, also the repaired one.
+    pub(super) fn scars(&self, member: usize) -> &[Scar] {
+        &self.members[member].disk.scars
+    }
+
+    pub(super) fn add_scar(&mut self, member: usize, scar: Scar) {
+        self.members[member].disk.scars.push(scar);
+        self.members[member].was_corrupt = true;
+    }
+
+    /// Whether the committed log has this frame, which must be normalised, at this position.
+    pub(super) fn is_committed(&self, position: i64, frame: &[u8]) -> bool {
+        self.committed.get(as_index(position)..).is_some_and(|rest| rest.starts_with(frame))
     }
 
     /// The leader at the last check; `None` if there was none. If several members considered

@@ -119,7 +119,7 @@ impl SimulationRun {
             self.members[member].backup = Some(self.files_of(member));
             return;
         };
-        if !self.can_lose_disk(member) {
+        if !self.can_lose_disk(member) || !self.can_lose_pieces(member) {
             return;
         }
         self.end_member(member, DOWN_TIME_MAX_MS, rng, World::kill);
@@ -139,6 +139,7 @@ impl SimulationRun {
             && !has_changed_options
             && self.members[member].last_synced.is_none()
             && self.can_lose_disk(member)
+            && !self.has_damage()
     }
 
     /// A copy of all files on a member's host.

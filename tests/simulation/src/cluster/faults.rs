@@ -21,8 +21,7 @@ impl SimulationRun {
     /// present.
     pub(super) fn inject(&mut self, event: FaultEvent) -> Result<(), Failure> {
         let rng = &mut self.scenario.rng(event);
-        let member = self.draw_member(rng);
-        let kind = event.kind;
+        let (kind, member) = (event.kind, self.draw_member(rng));
         self.log(format_args!("{kind:?} (member {member})"));
         match kind {
             FaultKind::HealLinks => self.mend_links(),
@@ -83,6 +82,7 @@ impl SimulationRun {
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),
+            _ if FaultKind::THREATS.contains(&kind) => self.threaten(event, member, rng),
             FaultKind::Activate => self.activate(),
             FaultKind::FragileRow => self.add_fragile_row(event.number, member, rng),
             _ if FaultKind::SHOP_EVENTS.contains(&kind) => self.releases.due.push_back(event),
@@ -90,6 +90,16 @@ impl SimulationRun {
             _ => return self.make_mistake(kind, member, rng),
         }
         Ok(())
+    }
+
+    fn threaten(&mut self, event: FaultEvent, member: usize, rng: &mut Rng) {
+        match event.kind {
+            FaultKind::StepClock => self.step_clock(event.number, member, rng),
+            FaultKind::LongOutage => self.begin_long_outage(rng),
+            FaultKind::DisksInTurn => self.plan_new_disks(rng),
+            FaultKind::ForeignFeed => self.mix_up_feeds(member, rng),
+            kind => self.damage_all(kind, rng),
+        }
     }
 
     fn mend_links(&mut self) {
@@ -236,7 +246,7 @@ impl SimulationRun {
 
     /// Kills all members, or cuts the power of all members. If archives do not sync, always kills
     /// the members, because a power cut would lose acknowledged data.
-    fn inject_outage(&mut self, rng: &mut Rng) {
+    pub(super) fn inject_outage(&mut self, rng: &mut Rng) {
         if self.plan.sync == archive::config::SyncLevel::None || rng.chance(0.5) {
             return self.kill_all(rng);
         }

@@ -23,6 +23,7 @@ use wire::frame::{
 };
 
 use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY, SEGMENT_LENGTH, TERM_LENGTH};
+use super::pieces::{Scar, undo_damage};
 use super::records;
 
 /// An entry that consists of zeros. A power cut while an entry is appended can leave this.
@@ -48,11 +49,14 @@ pub(super) struct Disk {
     /// Start position of that recording when it was last looked up.
     start: i64,
     layout: Layout,
+    /// All damage that the test has ever done to this member. Log and snapshots are read as they
+    /// were written, so that all checks apply to a damaged member too.
+    pub(super) scars: Vec<Scar>,
 }
 
 impl Disk {
     pub(super) fn new(ports: Ports) -> Self {
-        Self { ports, recording: None, start: 0, layout: usual_layout() }
+        Self { ports, recording: None, start: 0, layout: usual_layout(), scars: Vec::new() }
     }
 
     /// Reads again which recording has the log, and where it begins.
@@ -126,7 +130,7 @@ impl Disk {
 
     /// Log position and content of each valid snapshot of the consensus module.
     pub(super) fn module_snapshots(&self) -> Vec<(i64, Vec<u8>)> {
-        records::module_snapshots(&self.ports)
+        records::module_snapshots(&self.ports, &self.scars)
     }
 
     /// Whether the member has a log.
@@ -181,6 +185,11 @@ impl Disk {
             let begin = bytes.len();
             bytes.resize(begin + usize::try_from(end - position).ok()?, 0);
             read_exact_at(&*file, &mut bytes[begin..], layout.offset(position)).ok()?;
+            undo_damage(
+                &self.scars,
+                (&path, layout.offset(position) as usize),
+                &mut bytes[begin..],
+            );
             position = end;
         }
         normalise(&mut bytes).then_some(bytes)

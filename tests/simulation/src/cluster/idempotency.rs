@@ -12,6 +12,8 @@ use super::oracle::{AppliedEvent, Oracle};
 
 /// How long the main service keeps the answer to a key.
 pub(super) const KEY_TIME: Duration = Duration::from_secs(5);
+/// The members measure the running time to within 500 ms, with clocks that may drift.
+const AGE_ERROR_MAX: Duration = Duration::from_millis(520);
 const CALLERS: [&[u8]; 3] = [b"", b"ann", b"bob"];
 
 /// A request with a key. Its payload has all fields, so that the service can report them.
@@ -25,14 +27,16 @@ pub(super) struct KeyedRequest {
 
 impl KeyedRequest {
     /// Each key is in use for 8 s.
-    pub(super) fn draw(oracle: &Oracle, rng: &mut Rng) -> Self {
+    pub(super) fn draw(oracle: &mut Oracle, rng: &mut Rng) -> Self {
         let is_for_itself = !oracle.are_clients_gateways() && rng.chance(0.9);
         let key = oracle.now.as_millis().cast_unsigned() / 500 + rng.below(16);
-        Self {
+        let request = Self {
             caller: if is_for_itself { 0 } else { 1 + u8::from(rng.chance(0.5)) },
             key: key.to_le_bytes()[0],
             body: rng.chance(0.1).into(),
-        }
+        };
+        oracle.times.on_key_used((request.caller, request.key), oracle.now);
+        request
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
@@ -92,7 +96,13 @@ impl Oracle {
         let last = executions.last().map(|it| it.applied.time);
         executions.push(Execution { body: request.body, event_count, applied, is_answered: false });
         let age = Duration::from_millis(applied.time.abs_diff(last?));
-        (age <= KEY_TIME).then(|| format!("I-49: {request:?} is executed again after {age:?}"))
+        let repetitions = executions.len() as u32 - 1;
+        let running = self.times.age_max((request.caller, request.key), self.now) / repetitions;
+        // Until the newest format is activated, keys age by the time of the log.
+        let has_aged = age > KEY_TIME && (self.has_old_format || !self.times.has_jumps());
+        (running + AGE_ERROR_MAX <= KEY_TIME && !has_aged).then(|| {
+            format!("I-49: {request:?} is executed again after {age:?}, {running:?} of running")
+        })
     }
 
     pub(super) fn on_keyed_answered(&mut self, request: KeyedRequest, answer: &[u8]) {

@@ -83,6 +83,28 @@ named! {
         SnapshotNotReadBack: "snapshot-not-read-back",
         /// A switch takes place although its migration was not tried on a copy.
         MigrationNotRehearsed: "migration-not-rehearsed",
+        /// A member cuts its log at a damaged frame.
+        HoleTruncates: "hole-truncates",
+        /// A member votes as if its log ended at its first damaged frame.
+        HoleVotesShort: "hole-votes-short",
+        /// A member repairs its log with frames of another leadership term.
+        PieceOfOtherTerm: "piece-of-other-term",
+        /// After a power cut, the archive takes a damaged frame for a torn write.
+        DamageTakenForTorn: "damage-taken-for-torn",
+        /// A member is ready before it has the files of the feed.
+        ReadyWithoutFeed: "ready-without-feed",
+        /// A member serves files of the feed that do not lead to its own events.
+        ForeignFeedServed: "foreign-feed-served",
+        /// A member deletes a file of the feed in which one event is damaged.
+        DamagedFeedFileDeleted: "damaged-feed-file-deleted",
+        /// A backup does not copy the feed.
+        BackupWithoutFeed: "backup-without-feed",
+        /// The leader gives the log the time of its own clock.
+        LeaderClockUnbounded: "leader-clock-unbounded",
+        /// Idempotency keys age while the cluster is down.
+        KeysAgeInOutage: "keys-age-in-outage",
+        /// Events age by a jump of the log's time.
+        FeedAgesByJump: "feed-ages-by-jump",
     }
 }
 

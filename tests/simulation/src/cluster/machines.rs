@@ -22,6 +22,7 @@ impl SimulationRun {
             || self.plan.listed_member_count() < self.members.len()
             || self.checker.is_corrupt(member)
             || !self.can_lose_disk(member)
+            || !self.can_lose_pieces(member)
         {
             return;
         }

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use runtime::Nanos;
 
 use super::clients::{Clients, MessageId};
+use super::clocks::TimeLimits;
 use super::contents::{Contents, Purpose};
 use super::feed::Feed;
 use super::idempotency::{Executions, KeyedRequest};
@@ -86,6 +87,8 @@ pub(super) struct Progress {
     pub(super) hash: u64,
     /// Log position after the last event.
     pub(super) position: i64,
+    /// Number of events in the snapshot from which the service started.
+    pub(super) count_at_start: u64,
     /// Whether the service has started.
     pub(super) has_started: bool,
 }
@@ -116,6 +119,7 @@ pub(super) struct Oracle {
     /// `None` unless clients send requests with idempotency keys.
     pub(super) keyed: Option<Executions>,
     pub(super) keeps_few_keys: bool,
+    pub(super) times: TimeLimits,
     /// `None` unless the nodes run the shop.
     pub(super) sales: Option<Sales>,
     /// The reports for each client name.
@@ -185,6 +189,7 @@ impl Oracle {
             feed: None,
             keyed: None,
             keeps_few_keys: false,
+            times: TimeLimits::default(),
             sales: None,
             has_state_hashes: false,
             has_old_format: false,
@@ -288,7 +293,8 @@ impl Oracle {
         }
         self.totals.snapshot_restarts += u64::from(count > 0);
         let position = last.map_or(0, |applied| applied.position);
-        self.members[member] = Progress { count, hash, position, has_started: true };
+        self.members[member] =
+            Progress { count, hash, position, count_at_start: count, has_started: true };
         self.log(format_args!("member {member}: service starts at {position}, event {count}"));
     }
 
@@ -311,7 +317,7 @@ impl Oracle {
         }
         let progress = &mut self.members[member];
         let AppliedEvent { position, hash, .. } = applied;
-        *progress = Progress { count, hash, position, has_started: true };
+        *progress = Progress { count, hash, position, has_started: true, ..*progress };
         match self.events.get(as_index(count) - 1) {
             Some(expected) if *expected == applied => self.totals.applied_again += 1,
             Some(expected) => {
@@ -334,6 +340,7 @@ impl Oracle {
                 self.fail(violation);
             }
         }
+        self.violations.extend(self.times.check_event(applied.time, self.now));
         let violation = match applied.event {
             Event::Message { client, .. } => match self.clients.on_executed(client, content) {
                 Ok(id) => {

@@ -207,6 +207,20 @@ named! {
         FragileRow: "fragile-row",
         /// An operator activates the newest format.
         Activate: "activate",
+        /// Log, snapshots and feed are damaged on all members while they run.
+        DamageAll: "rot-all",
+        /// The same after all members have stopped or were killed.
+        DamageAllStopped: "rot-all-stopped",
+        /// The same together with a power cut of all members.
+        DamageAllPowerCut: "rot-all-power-cut",
+        /// The wall clock of one member is wrong by hours or months for a few seconds.
+        StepClock: "clock-step",
+        /// All members are down for hours or months.
+        LongOutage: "long-outage",
+        /// Each member gets an empty disk as soon as all others are ready.
+        DisksInTurn: "disks-in-turn",
+        /// Members start with files of another cluster's feed in place of their own.
+        ForeignFeed: "foreign-feed",
     }
 }
 
@@ -236,6 +250,17 @@ impl FaultKind {
         Self::ChangeKeys,
         Self::SwitchRules,
         Self::Activate,
+    ];
+
+    /// User events that put the last copy of something at risk. They are scheduled like the others.
+    pub const THREATS: &[Self] = &[
+        Self::DamageAll,
+        Self::DamageAllStopped,
+        Self::DamageAllPowerCut,
+        Self::StepClock,
+        Self::LongOutage,
+        Self::DisksInTurn,
+        Self::ForeignFeed,
     ];
 
     /// User events that need the shop. The careless releases come first.
@@ -278,14 +303,15 @@ impl FaultKind {
     /// [`Scenario::draw_with`]: super::Scenario::draw_with
     #[must_use]
     pub fn can_be_requested(self) -> bool {
-        [Self::USER_EVENTS, Self::SHOP_EVENTS, Self::LASTING].iter().any(|it| it.contains(&self))
+        let lists = [Self::USER_EVENTS, Self::THREATS, Self::SHOP_EVENTS, Self::LASTING];
+        lists.iter().any(|it| it.contains(&self))
     }
 
     /// Number of steps of an event of this kind. Each step is a `FaultEvent` of its own. The last
     /// decimal digit of `FaultEvent::number` is the step, counted from 0.
     pub(super) const fn steps(self) -> u64 {
         match self {
-            Self::ReplaceDisk | Self::DeposeLeader => 2,
+            Self::ReplaceDisk | Self::DeposeLeader | Self::StepClock => 2,
             Self::FailSnapshot | Self::TransferLeadership | Self::Sigterm | Self::ChangeKeys => 3,
             Self::FragileRow => 3,
             Self::DistantFollower | Self::SwitchRules => 4,

@@ -83,6 +83,8 @@ pub(super) struct Member {
     pub(super) options: Option<Plan>,
     pub(super) memory_faults: MemoryFaults,
     pub(super) purges: PurgeHistory,
+    /// The `start_count` at which it was last seen ready.
+    pub(super) ready_start: u64,
 }
 
 /// Why a member refuses to start.
@@ -115,6 +117,7 @@ impl Member {
             options: None,
             memory_faults: MemoryFaults::default(),
             purges: PurgeHistory::default(),
+            ready_start: 0,
         }
     }
 
@@ -290,7 +293,9 @@ impl SimulationRun {
             self.end_member(member, down_time_max_ms, rng, World::kill);
             return;
         }
-        let is_recoverable = self.can_lose_disk(member);
+        let is_recoverable = self.members[member].last_synced.is_some()
+            && self.can_lose_disk(member)
+            && self.can_lose_pieces(member);
         let last_synced = self.members[member].last_synced.take();
         let host = self.members[member].host;
         if last_synced.is_some() {
@@ -331,10 +336,16 @@ impl SimulationRun {
     /// completed their election and that one of them leads. They must also have every committed
     /// entry, and reliable disks.
     pub(super) fn can_lose_disk(&self, member: usize) -> bool {
+        let views = self.checker.views();
+        let is_other_leading = (0..views.len()).any(|it| it != member && views[it].is_leading);
+        is_other_leading && self.are_others_up_to_date(member)
+    }
+
+    /// Like [`Self::can_lose_disk`], but the member itself may be the leader.
+    pub(super) fn are_others_up_to_date(&self, member: usize) -> bool {
         let committed = lock(&self.oracle).committed;
         let views = self.checker.views();
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
-        let others = || (0..views.len()).filter(|it| *it != member);
         let is_up_to_date = |other: usize| {
             let (state, view) = (&self.members[other], &views[other]);
             state.id.is_some()
@@ -344,7 +355,7 @@ impl SimulationRun {
                 && view.term == term
                 && view.append >= committed
         };
-        others().all(is_up_to_date) && others().any(|other| views[other].is_leading)
+        (0..views.len()).filter(|it| *it != member).all(is_up_to_date)
     }
 
     /// Restarts processes that ended by themselves, and ends disk faults whose time is over.

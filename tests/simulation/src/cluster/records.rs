@@ -16,11 +16,12 @@ use wire::position::is_term_length;
 
 use super::frames::{ALIGNMENT, normalise};
 use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
+use super::pieces::{Scar, undo_damage};
 
 /// The service id of the consensus module in `recording.log`.
 const MODULE_SERVICE_ID: i32 = -1;
 
-fn read_file(ports: &Ports, path: &Path) -> Option<Vec<u8>> {
+pub(super) fn read_file(ports: &Ports, path: &Path) -> Option<Vec<u8>> {
     let file = ports.files.open(path).ok()?;
     let mut bytes = vec![0; usize::try_from(file.length().ok()?).ok()?];
     read_exact_at(&*file, &mut bytes, 0).ok()?;
@@ -166,7 +167,18 @@ pub(super) fn log_start(ports: &Ports) -> Option<i64> {
 
 /// Start position and layout of the log in the catalog; `None` if the member has no log.
 pub(super) fn log_layout(ports: &Ports) -> Option<(i64, Layout)> {
-    let id = log_recording(ports)?;
+    layout_of(ports, log_recording(ports)?)
+}
+
+/// Recording id, log position and service id of each valid entry of a snapshot.
+pub(super) fn snapshot_recordings(ports: &Ports) -> Vec<(i64, i64, i32)> {
+    let bytes = recording_log(ports);
+    let snapshots = valid_entries(&bytes).filter(|entry| entry.kind == EntryKind::Snapshot);
+    snapshots.map(|entry| (entry.recording_id, entry.log_position, entry.service_id)).collect()
+}
+
+/// Start position and layout of a recording in the catalog.
+pub(super) fn layout_of(ports: &Ports, id: i64) -> Option<(i64, Layout)> {
     let bytes = read_file(ports, &Path::new(ARCHIVE_DIRECTORY).join(catalog::FILE_NAME))?;
     let mut at = catalog::HEADER_LENGTH;
     loop {
@@ -184,14 +196,15 @@ pub(super) fn log_layout(ports: &Ports) -> Option<(i64, Layout)> {
 
 /// Log position and first segment of each valid snapshot of the consensus module. The fields of
 /// frame headers that depend on the recorded stream are zero, so that members can be compared.
-pub(super) fn module_snapshots(ports: &Ports) -> Vec<(i64, Vec<u8>)> {
+pub(super) fn module_snapshots(ports: &Ports, scars: &[Scar]) -> Vec<(i64, Vec<u8>)> {
     let entries = recording_log(ports);
     let is_module =
         |it: &Entry<'_>| it.kind == EntryKind::Snapshot && it.service_id == MODULE_SERVICE_ID;
     let mut snapshots = Vec::new();
     for entry in valid_entries(&entries).filter(is_module) {
         let path = Path::new(ARCHIVE_DIRECTORY).join(file_name(entry.recording_id, 0));
-        if let Some(bytes) = read_file(ports, &path) {
+        if let Some(mut bytes) = read_file(ports, &path) {
+            undo_damage(scars, (&path, 0), &mut bytes);
             snapshots.push((entry.log_position, make_comparable(bytes)));
         }
     }

@@ -83,6 +83,7 @@ impl Scenario {
         let has_keys = plan.wire == Some(Wire::Keys);
         scenario.fault_events.retain(|event| has_keys || event.kind != FaultKind::ChangeKeys);
         scenario.draw_shop(requested);
+        scenario.draw_threats(requested);
         lasting_faults::schedule(&mut scenario, requested);
         scenario
     }
@@ -104,6 +105,20 @@ impl Scenario {
         for &kind in FaultKind::SHOP_EVENTS {
             let is_due = if is_requested { requested.contains(&kind) } else { kind == careless };
             self.fault_events.extend(draw_events(self.seed, kind, is_due));
+        }
+        self.fault_events.sort_by_key(|event| event.at);
+    }
+
+    /// Adds the events of [`FaultKind::THREATS`]. A requested kind gets the settings that it needs.
+    fn draw_threats(&mut self, requested: &[FaultKind]) {
+        use FaultKind::{DisksInTurn, ForeignFeed, LongOutage, StepClock};
+        for &kind in FaultKind::THREATS.iter().filter(|kind| requested.contains(kind)) {
+            match kind {
+                StepClock | LongOutage => self.plan.has_idempotency_keys = true,
+                DisksInTurn | ForeignFeed => self.plan.has_feed = true,
+                _ => (self.plan.sync, self.plan.checksums) = (SyncLevel::Data, true),
+            }
+            self.fault_events.extend(draw_events(self.seed, kind, true));
         }
         self.fault_events.sort_by_key(|event| event.at);
     }
@@ -462,7 +477,7 @@ mod tests {
         let scenarios = (0..400).map(Scenario::draw);
         let drawn: Vec<_> =
             scenarios.flat_map(|it| [it.fault_events, it.lasting_events].concat()).collect();
-        for kind in FaultKind::ALL {
+        for kind in FaultKind::ALL.iter().filter(|kind| !FaultKind::THREATS.contains(kind)) {
             let is_drawn = drawn.iter().any(|event| event.kind == *kind);
             assert!(is_drawn, "{}", kind.name());
         }

@@ -577,6 +577,7 @@ mod tests {
     use cluster_service::testing::TestCluster;
 
     use super::*;
+    use crate::cluster::oracle::Progress;
 
     const CLIENT: i64 = 77;
 
@@ -628,7 +629,7 @@ mod tests {
         let chain = HashChainService::new(1, oracle.clone());
         let mut second = TestCluster::restore(chain, &snapshot, first.position());
         let members = lock(&oracle).members.clone();
-        assert_eq!(members[0], members[1]);
+        assert_eq!(Progress { count_at_start: members[0].count, ..members[0] }, members[1]);
         assert_eq!(lock(&oracle).totals.snapshot_restarts, 1);
         // The oracle compares the state in this snapshot with that in the first one.
         drop(second.snapshot());

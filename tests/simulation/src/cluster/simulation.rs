@@ -84,6 +84,10 @@ pub(super) struct SimulationRun {
     pub(super) lasting: LastingFaults,
     pub(super) liveness: Liveness,
     pub(super) releases: Releases,
+    /// The hosts whose clocks are wrong by a [`FaultKind::StepClock`], and by how much.
+    pub(super) clock_steps: Vec<(HostId, Nanos)>,
+    /// The members that get an empty disk, the last one first.
+    pub(super) due_disks: Vec<usize>,
     /// How often each fault was injected, in the order of [`FaultKind::ALL`].
     pub(super) fault_counts: Vec<u64>,
     /// Draws the times of snapshots.
@@ -187,6 +191,8 @@ impl SimulationRun {
             lasting: LastingFaults::default(),
             liveness: Liveness::default(),
             releases: Releases::default(),
+            clock_steps: Vec::new(),
+            due_disks: Vec::new(),
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
         if simulation.plan.backup.is_some() {
@@ -216,6 +222,7 @@ impl SimulationRun {
             if let Some(event) = events.next_if(|event| is_due(event.at)) {
                 self.inject(event)?;
             }
+            self.replace_due_disk();
             self.begin_due_release()?;
             self.request_snapshot_if_due();
         }
@@ -251,6 +258,7 @@ impl SimulationRun {
         self.hurry_releases();
         self.world.heal();
         self.set_filter();
+        self.correct_clocks();
         self.align_clocks();
         self.restore_full_member_list();
         self.stop_closing_members(true);
@@ -290,7 +298,7 @@ impl SimulationRun {
             // called in each pass, because a member may apply such an event only now.
             self.align_clocks();
             if reasons.is_empty() {
-                return Ok(());
+                return self.await_repairs();
             }
             let has_timed_out = waited >= timeout;
             if self.plan.is_hostile && has_timed_out {
@@ -492,6 +500,7 @@ impl SimulationRun {
     pub(super) fn run(&mut self, span: Nanos) -> Result<(), Failure> {
         self.start_due_processes()?;
         self.supervise_release();
+        self.observe_clocks();
         let Self { world, checker, oracle, .. } = self;
         let is_hostile = self.plan.is_hostile;
         let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();
@@ -506,6 +515,7 @@ impl SimulationRun {
         self.record_snapshot_faults();
         self.checker.check(self.world.elapsed());
         self.check_purges();
+        self.check_ready_members();
         self.check_liveness();
         self.check()?;
         self.handle_exits_and_expired_faults()

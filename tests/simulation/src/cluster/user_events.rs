@@ -56,6 +56,7 @@ impl SimulationRun {
             || is_any_corrupt
             || any_disk_ignores_syncs
             || was_replaced
+            || !self.can_lose_pieces(member)
         {
             return;
         }
@@ -179,6 +180,9 @@ impl SimulationRun {
         };
         // Two members are no quorum without the one whose log is corrupt.
         if after <= 2 && (0..after).any(|member| self.checker.is_corrupt(member)) {
+            return;
+        }
+        if after < before && !self.can_lose_pieces(after) {
             return;
         }
         self.set_member_list(Some(after));
