@@ -93,6 +93,8 @@ pub enum RepairRule {
     NoAcknowledgement,
     /// R5: a piece has the term that the asker's log has at its position.
     SameTerm,
+    /// R6: a hole is given up only under an elected leader.
+    GiveUpUnderLeader,
 }
 
 /// The holes of this member's log.
@@ -148,7 +150,9 @@ impl Consensus {
             }
             return;
         }
-        ctx.record_doubtful_term();
+        if matches!(self.election, Election::Starting) {
+            ctx.record_doubtful_term();
+        }
         let election = core::mem::replace(&mut self.election, Election::Halted);
         self.election = match (had_needed_hole, ctx.needed_hole().is_some()) {
             _ if ctx.halt.is_some() => election,
@@ -220,7 +224,9 @@ impl Consensus {
     #[doc(hidden)]
     pub fn give_up_hole(&mut self, now: Now) {
         self.ctx.now = now;
-        if let Some(hole) = self.awaited_leader().and_then(|_| self.needed_hole()) {
+        let may_give_up = self.awaited_leader().is_some()
+            || !self.ctx.holes.follows(RepairRule::GiveUpUnderLeader);
+        if let Some(hole) = self.needed_hole().filter(|_| may_give_up) {
             self.cut_at(hole.from);
         }
     }
@@ -296,9 +302,8 @@ impl Context {
     fn record_doubtful_term(&mut self) {
         let is_end_damaged = self.needed_hole().is_some()
             && self.holes.ranges.last().is_some_and(|hole| hole.to >= self.log.recorded);
-        let Some(TermRecord { term, base }) = self.holes.doubtful_term.take() else { return };
-        let is_missing = self.log.terms.last() < term && self.log.recorded < base;
-        if is_end_damaged && is_missing && self.members.len() > self.config.quorum() {
+        let is_lost = is_end_damaged && self.members.len() > self.config.quorum();
+        if let Some(TermRecord { term, base }) = self.holes.doubtful_term.take_if(|_| is_lost) {
             let loss = Loss { cut: None, term, acknowledged: base };
             let loss = self.loss.map_or(loss, |known| known.and(loss));
             self.loss = Some(loss);

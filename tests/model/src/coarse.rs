@@ -437,7 +437,7 @@ impl World {
     /// than the end of its log.
     fn is_comparing(&self, state: &State, member: usize) -> bool {
         let own = self.member(state, member);
-        let report = (own.node.core.terms().last(), own.node.core.append_position());
+        let report = own.node.reported_log();
         own.deliverable.iter().any(|&id| match &self.message(id).body {
             Body::Peer(PeerMessage::CanvassPosition(m)) => {
                 report != (m.log_leadership_term_id, m.log_position)
@@ -450,7 +450,7 @@ impl World {
     /// term comparison, if there is one, or else the member's position report.
     fn next_request(&self, state: &State, member: usize, leader: usize) -> Option<u32> {
         let own = &self.member(state, member).node;
-        let report = (own.core.terms().last(), own.core.append_position());
+        let report = own.reported_log();
         let messages = self.messages_between(state, member, leader).into_iter();
         let canvass = messages.filter_map(|id| match &self.message(id).body {
             Body::Peer(PeerMessage::CanvassPosition(m)) => {

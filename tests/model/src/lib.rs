@@ -21,6 +21,7 @@ pub mod member;
 pub mod message;
 pub mod mutation;
 pub mod node;
+pub mod repair;
 mod run;
 pub mod search;
 pub mod setup;

@@ -14,6 +14,7 @@ use crate::fault::{Conditions, Fault};
 use crate::member::{Ghost, MemberState};
 use crate::message::Message;
 use crate::node::{Event, Node, position_of};
+use crate::repair::{self, RepairEvent};
 use crate::setup::Setup;
 use crate::world::{self, EventKey, World};
 
@@ -28,6 +29,8 @@ const SCHEDULES: u64 = 4;
 const UNCOMMITTED_MAX: usize = 4;
 /// Steps between two entries of a leader. A member that catches up records one in each step.
 const APPEND_INTERVAL: u64 = 4;
+/// Average number of steps until a member finds damage, or gets a piece. Elections run meanwhile.
+const REPAIR_INTERVAL: u64 = STEPS_PER_TIMEOUT;
 
 /// Result of the liveness checks.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +73,7 @@ pub fn steps_until_serving(
 /// Whether the cluster is expected to serve without the member `faulty`. The other members that may
 /// vote must be a quorum. A member that lost a part of its log may not vote until it has recovered
 /// (rule H1 of docs/internals/election.md). In setups with replaced disks or new members, all
-/// members must also be sound.
+/// members must also be sound. Each entry that may be committed must be intact somewhere.
 #[must_use]
 pub fn has_voting_quorum(world: &World, state: &world::State, faulty: Option<usize>) -> bool {
     if world.setup.has_introductions() && faulty.is_some() {
@@ -80,7 +83,9 @@ pub fn has_voting_quorum(world: &World, state: &world::State, faulty: Option<usi
     }
     let members = (0..world.setup.members).filter(|&member| Some(member) != faulty);
     let has_no_loss = |&member: &usize| world.member(state, member).node.core.loss().is_none();
+    let nodes: Vec<_> = (0..world.setup.members).map(|it| &world.member(state, it).node).collect();
     members.filter(has_no_loss).count() >= world.setup.quorum()
+        && repair::is_repairable(&world.setup, &nodes, world.ghost(state), faulty)
 }
 
 impl Cluster {
@@ -189,6 +194,7 @@ impl Cluster {
             }
             _ => {}
         }
+        self.repair(member)?;
         let node = &self.nodes[member];
         if appends
             && node.core.is_leading()
@@ -208,6 +214,19 @@ impl Cluster {
         let mut node = self.nodes[member].clone();
         let sends = node.advance_time(&self.setup, step_ns + jitter / 16);
         self.update(node, sends)
+    }
+
+    /// Now and then, the member finds a damaged entry, or gets a piece for one.
+    fn repair(&mut self, member: usize) -> Result<(), String> {
+        if self.nodes[member].disk.damaged.is_empty() || self.random_below(REPAIR_INTERVAL) > 0 {
+            return Ok(());
+        }
+        let own = &self.nodes[member];
+        let unnoticed = own.disk.damaged.difference(&own.repair.noticed);
+        let sources = self.nodes.iter().filter(|it| self.conditions.connects(it.id, member));
+        let pieces = sources.flat_map(|source| own.pieces_from(source)).map(RepairEvent::Take);
+        let event = unnoticed.map(|&index| RepairEvent::Notice(index as u8)).chain(pieces).next();
+        event.map_or(Ok(()), |event| self.handle(member, &Event::Repair(event)))
     }
 
     /// The member from which `member` receives log entries.

@@ -33,9 +33,9 @@ struct Arguments {
     /// Maximum number of delayed messages, which arrive after their sender has changed its state.
     #[arg(long, default_value_t = 0)]
     late: usize,
-    /// Switch off this rule: p1 to p3, l1 to l4, f1 to f6, v1 to v3 or h1 to h4
+    /// Switch off this rule: p1 to p3, l1 to l4, f1 to f6, v1 to v3, r1 to r6 or h1 to h4
     /// (docs/internals/election.md), or commit, vote, known, store, settle, disk, link, service,
-    /// state, aside, veto, gap, loss, term, copy, own, quorum or identity
+    /// state, aside, veto, gap, loss, term, copy, own, quorum, identity, reread or end
     /// (docs/internals/model-check.md). May be repeated. With --mutations: test only these rules.
     #[arg(long)]
     without: Vec<String>,
@@ -69,9 +69,19 @@ struct Arguments {
     /// Member 0 is alone at first, and later restarts with the list of all members.
     #[arg(long)]
     growth: bool,
-    /// Maximum number of times that a part of a recording becomes corrupt.
+    /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
     #[arg(long, alias = "rots", default_value_t = 0)]
     corruptions: u32,
+    /// Maximum number of times that an entry is damaged. Members repair it from each other.
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["fork", "purges", "installs"])]
+    #[arg(conflicts_with_all = ["corruptions", "lost_disks", "replaced_disks"])]
+    damages: u32,
+    /// The read of a piece for a repair, and its way to the asker, may take any time.
+    #[arg(long)]
+    slow_pieces: bool,
+    /// Members may give up a hole, as under a leader that answers no requests for pieces.
+    #[arg(long)]
+    give_ups: bool,
     /// Do not check that the term records match the recording (I-17 in
     /// docs/internals/model-check.md).
     #[arg(long)]
@@ -133,6 +143,9 @@ impl Arguments {
         setup.replaced_disks = self.replaced_disks;
         setup.has_growth = self.growth;
         setup.corruptions = self.corruptions;
+        setup.damages = self.damages;
+        setup.has_slow_pieces = self.slow_pieces;
+        setup.has_give_ups = self.give_ups;
         setup.checks_term_records = !self.loose;
         setup.kept_per_digest = self.check_digests;
         setup.has_lower_commits = self.lower_commits;

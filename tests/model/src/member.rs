@@ -91,6 +91,7 @@ impl MemberState {
             if let Some(known) = &disk.memberships {
                 known.digest(&rename, word);
             }
+            node.digest_damage(word);
             let agent = &node.agent;
             if let Some(publication) = &agent.publication {
                 word(i64::from(publication.session));
@@ -190,6 +191,8 @@ impl MemberState {
             .disk
             .gap()
             .or_else(|| after.snapshot_mismatch())
+            .or_else(|| after.wrong_read(setup))
+            .or_else(|| after.wrong_leadership())
             .or_else(|| if setup.checks_term_records { after.term_mismatch() } else { None })
     }
 }
@@ -259,6 +262,8 @@ pub struct Ghost {
     pub replaced_disks: u32,
     /// How often a part of a recording became corrupt so far.
     pub corruptions: u32,
+    /// How often an entry was damaged so far.
+    pub damages: u32,
     /// The history of each member after a fork; empty before it.
     pub histories: Vec<History>,
 }
@@ -275,6 +280,7 @@ impl Ghost {
             lost_disks: 0,
             replaced_disks: 0,
             corruptions: 0,
+            damages: 0,
             histories: Vec::new(),
         }
     }
@@ -296,6 +302,7 @@ impl Ghost {
             }
             word(i64::from(self.lost_disks));
             word(i64::from(self.corruptions));
+            word(i64::from(self.damages));
             word(i64::from(self.replaced_disks));
             let histories = self.histories.iter().enumerate();
             word(histories.map(|(member, &it)| (1 + it as i64) << (2 * new_id(member))).sum());

@@ -137,7 +137,30 @@ fn mutants() -> Vec<Mutant> {
             mutant.setup.has_crashes = false;
         }
     }
+    mutants.extend(repair_mutants());
     mutants
+}
+
+/// The rules for holes, each with the faults under which it matters.
+fn repair_mutants() -> Vec<Mutant> {
+    let damaged = |damages, terms, entries| Setup { damages, ..Setup::new(terms, entries) };
+    let slow = |setup| Setup { has_slow_pieces: true, has_crashes: false, ..setup };
+    let mutants = [
+        ("r1", ExpectedFailure::Violation, damaged(1, 1, 2)),
+        ("r2", ExpectedFailure::Violation, damaged(1, 2, 1)),
+        ("r3", ExpectedFailure::Violation, damaged(1, 2, 1)),
+        ("r4", ExpectedFailure::Violation, damaged(1, 1, 1)),
+        ("r5", ExpectedFailure::Violation, damaged(1, 2, 1)),
+        ("r6", ExpectedFailure::Violation, Setup { has_give_ups: true, ..damaged(2, 1, 2) }),
+        ("reread", ExpectedFailure::Violation, slow(damaged(0, 2, 1))),
+        ("end", ExpectedFailure::Violation, slow(damaged(2, 2, 2))),
+    ];
+    let mutant = |(rule, expected, setup): (_, _, Setup)| Mutant {
+        rule,
+        expected,
+        setup: setup.without(rule).unwrap_or(setup),
+    };
+    mutants.into_iter().map(mutant).collect()
 }
 
 /// The conditions under which a cluster needs the rule that is switched off in `setup`.
@@ -217,6 +240,8 @@ pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResul
         rules,
         storage_rules,
         switched_off: None,
+        skipped_repair_rule: None,
+        skipped_check: None,
         compares_identities: true,
         ..mutant.setup
     };

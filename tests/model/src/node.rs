@@ -10,6 +10,7 @@ use wire::position::Position;
 use wire::time::{EpochNanos, Nanos, Now};
 
 use crate::message::Message;
+use crate::repair::{Repair, RepairEvent};
 use crate::run::Run;
 use crate::setup::Setup;
 use crate::storage::StorageEvent;
@@ -46,6 +47,8 @@ pub struct Disk {
     pub candidate_term: i64,
     /// The recorded entries of the log.
     pub log: Vec<Entry>,
+    /// The indices of the entries that cannot be read: see [`crate::repair`].
+    pub damaged: BTreeSet<usize>,
     /// The entries before this index are purged: see [`crate::storage`].
     pub log_start: usize,
     /// Leadership term id and log position of the newest snapshot.
@@ -174,6 +177,8 @@ pub enum Event {
     Snapshot,
     /// A purge, or a snapshot of another member.
     Storage(StorageEvent),
+    /// Damage of an entry, or a step of its repair.
+    Repair(RepairEvent),
     /// The member, as leader, appends a client's message.
     Append,
     /// The member, as leader, records the next entry of its own publication.
@@ -214,6 +219,8 @@ pub struct Node {
     pub disk: Disk,
     /// State that is lost in a crash.
     pub agent: Agent,
+    /// What the member knows of its damage.
+    pub repair: Repair,
     /// Time of the member's monotonic clock, in nanoseconds.
     pub(crate) now: i64,
     /// The configured member list names only this member.
@@ -274,7 +281,10 @@ impl Node {
         if let Some(rule) = setup.switched_off {
             core.switch_off(rule);
         }
-        Self { id, core, disk, agent: Agent::default(), now, is_alone }
+        if let Some(rule) = setup.skipped_repair_rule {
+            core.switch_off_for_repair(rule);
+        }
+        Self { id, core, disk, agent: Agent::default(), repair: Repair::default(), now, is_alone }
     }
 
     /// A member with an empty disk, at its first start.

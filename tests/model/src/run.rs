@@ -38,7 +38,7 @@ pub(crate) struct Run<'a> {
     /// The candidate term on disk before the event.
     candidate_before: i64,
     /// Description of the last violation, if there is one.
-    violation: Option<String>,
+    pub(crate) violation: Option<String>,
 }
 
 impl<'a> Run<'a> {
@@ -98,14 +98,17 @@ impl<'a> Run<'a> {
                     Node::start_and_tick(self.setup, self.node.id, self.node.is_alone, disk);
             }
             Event::LoseDisk => self.node = Node::with_empty_disk(self.setup, self.node.id),
+            Event::Corrupt(from) if self.node.disk.intact_entry(*from).is_none() => return false,
             Event::Corrupt(from) => {
-                if !(self.node.disk.log_start..self.node.disk.log.len()).contains(from) {
-                    return false;
-                }
                 self.handle_archive_input(ArchiveInput::Rotten { position: position_of(*from) });
             }
             // The core takes no part in these.
             Event::Storage(_) => return false,
+            Event::Repair(event) => {
+                if !self.handle_repair_event(self.setup, *event) {
+                    return false;
+                }
+            }
             Event::Snapshot => return self.take_snapshot(),
             Event::Append => return self.append_message(),
             Event::RecordOwn => return self.record_own_entry(),
@@ -191,6 +194,7 @@ impl<'a> Run<'a> {
     /// Adds an entry to the recording.
     fn record_entry(&mut self, entry: Entry) {
         self.node.disk.log.push(entry);
+        self.node.on_log_changed();
         self.add_crash_point();
         let end = self.node.disk.log.len();
         self.handle_and_tick(&Input::Recorded(position_of(end)));
@@ -270,6 +274,9 @@ impl<'a> Run<'a> {
                 PeerAction::Persist(record) => self.persist(&record),
                 PeerAction::Send { to, message } => {
                     self.check_vote(&message);
+                    if let Some(text) = self.node.wrong_acknowledgement(&message) {
+                        self.violation = Some(text);
+                    }
                     let is_introducing = self.setup.has_introductions()
                         && Message::introduced_sender(&message).is_some();
                     let introduction = is_introducing.then(|| self.node.core.introduction());
@@ -389,6 +396,7 @@ impl<'a> Run<'a> {
             ArchiveAction::Truncate { position } => {
                 self.add_crash_point();
                 self.node.disk.log.truncate(index_of(position));
+                self.node.on_log_changed();
                 self.add_crash_point();
                 return Some(ArchiveInput::Truncated { position });
             }
@@ -453,6 +461,11 @@ impl<'a> Run<'a> {
             return false;
         }
         let Some(&entry) = self.node.disk.log.get(next) else { return false };
+        // Only a replay reads from the disk: the live log and a catch-up come from the leader.
+        if self.node.disk.damaged.contains(&next) && self.node.core.status().log_end().is_some() {
+            self.end_replay_at(next);
+            return true;
+        }
         let position = position_of(next + 1);
         let leadership_term_id = LeadershipTermId(i64::from(entry.term));
         let before = next.checked_sub(1).and_then(|last| self.node.disk.log.get(last));
@@ -478,15 +491,16 @@ impl<'a> Run<'a> {
     /// state stays the same. Repeated messages are not stored: the core sends them at each tick.
     pub(crate) fn keep_phase_messages(&mut self) {
         let state = self.node.core.election_state();
-        let has_loss = self.node.core.loss().is_some();
+        let is_no_candidate =
+            self.node.core.loss().is_some() || self.node.core.needed_hole().is_some();
         let may_still_arrive = |message: &&Message| {
             let Body::Peer(message) = &message.body else { return false };
             match message {
-                // A member that lost a part of its log must not become candidate (H1). But it sends
+                // A member with a loss or a hole must not become candidate (H1, R3). But it sends
                 // requests for votes in a canvass, to force an election (V2).
                 PeerMessage::RequestVote(_) => {
                     state == ElectionState::CandidateBallot
-                        || state == ElectionState::Canvass && has_loss
+                        || state == ElectionState::Canvass && is_no_candidate
                 }
                 PeerMessage::Vote(m) => m.vote && state == ElectionState::FollowerBallot,
                 PeerMessage::CatchupPosition(_) => state == ElectionState::FollowerCatchupAwait,

@@ -363,6 +363,10 @@ impl Search {
             if let Some((_, position)) = node.disk.snapshot {
                 text += &format!("snapshot {} start {} | ", position / 32, node.disk.log_start);
             }
+            if !node.disk.damaged.is_empty() {
+                text +=
+                    &format!("damaged {:?} known {:?} | ", node.disk.damaged, node.repair.noticed);
+            }
             if setup.has_introductions() {
                 text += &memberships(node);
             }

@@ -3,11 +3,21 @@
 //! Ids such as P1 or H4 are rules of docs/internals/election.md. For the other rule names, and for
 //! invariants such as I-17, see docs/internals/model-check.md.
 
+use consensus::repair::RepairRule;
 use consensus::storage::{StorageRule, StorageRules};
 use consensus::{ProgressRule, Rules};
 
 use crate::storage::SNAPSHOT_ENTRIES_MAX;
 use crate::world::{MEMBERS_MAX, SLOT_COUNT};
+
+/// A check of rule R5 that the agent has to make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PieceCheck {
+    /// The source takes its claim again after it has read.
+    AfterRead,
+    /// The asker cuts a piece where the term ends in its own log.
+    OwnEnd,
+}
 
 /// Bounds, faults and rules of a search.
 #[derive(Clone, Copy, Debug)]
@@ -46,8 +56,14 @@ pub struct Setup {
     /// At first, the member list of member 0 contains only member 0. Later that member restarts
     /// with the list of all members.
     pub has_growth: bool,
-    /// Maximum number of times that a part of a recording becomes corrupt.
+    /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
     pub corruptions: u32,
+    /// Maximum number of times that an entry is damaged: see [`crate::repair`].
+    pub damages: u32,
+    /// The read of a piece, and its way to the asker, may take any time.
+    pub has_slow_pieces: bool,
+    /// Members may give up a hole, as under a leader that answers no requests for pieces.
+    pub has_give_ups: bool,
     /// Leaders that wait for a quorum may announce a lower commit position than the real one, as
     /// Aeron's leaders do.
     pub has_lower_commits: bool,
@@ -68,6 +84,10 @@ pub struct Setup {
     pub storage_rules: StorageRules,
     /// A rule of docs/internals/progress.md that no member follows.
     pub switched_off: Option<ProgressRule>,
+    /// A rule for holes that no member follows.
+    pub skipped_repair_rule: Option<RepairRule>,
+    /// A check of pieces that no member makes.
+    pub skipped_check: Option<PieceCheck>,
 }
 
 impl Setup {
@@ -91,6 +111,9 @@ impl Setup {
             replaced_disks: 0,
             has_growth: false,
             corruptions: 0,
+            damages: 0,
+            has_slow_pieces: false,
+            has_give_ups: false,
             has_lower_commits: false,
             checks_term_records: true,
             is_symmetric: true,
@@ -99,15 +122,22 @@ impl Setup {
             rules: Rules::default(),
             storage_rules: StorageRules::default(),
             switched_off: None,
+            skipped_repair_rule: None,
+            skipped_check: None,
         }
     }
 
     /// The same settings with one more rule switched off. `None` if no rule has this name.
     #[must_use]
     pub fn without(mut self, rule: &str) -> Option<Self> {
-        match (progress_rule_named(rule), storage_rule_named(rule)) {
-            (Some(rule), _) => self.switched_off = Some(rule),
-            (_, Some(rule)) => self.storage_rules = StorageRules::without(rule),
+        match (progress_rule_named(rule), storage_rule_named(rule), repair_rule_named(rule)) {
+            (Some(rule), ..) => self.switched_off = Some(rule),
+            (_, Some(rule), _) => self.storage_rules = StorageRules::without(rule),
+            (.., Some(rule)) => self.skipped_repair_rule = Some(rule),
+            _ if rule.eq_ignore_ascii_case("reread") => {
+                self.skipped_check = Some(PieceCheck::AfterRead)
+            }
+            _ if rule.eq_ignore_ascii_case("end") => self.skipped_check = Some(PieceCheck::OwnEnd),
             _ if rule.eq_ignore_ascii_case("identity") => self.compares_identities = false,
             _ => *rule_named(&mut self.rules, rule)? = false,
         }
@@ -194,6 +224,18 @@ fn storage_rule_named(name: &str) -> Option<StorageRule> {
         "copy" => StorageRule::CopyWithinLog,
         "own" => StorageRule::PurgeWithinOwnSnapshot,
         "quorum" => StorageRule::PurgeWithinQuorum,
+        _ => return None,
+    })
+}
+
+fn repair_rule_named(name: &str) -> Option<RepairRule> {
+    Some(match name.to_ascii_lowercase().as_str() {
+        "r1" => RepairRule::KeepLog,
+        "r2" => RepairRule::VoteWithWholeEnd,
+        "r3" => RepairRule::StandBack,
+        "r4" => RepairRule::NoAcknowledgement,
+        "r5" => RepairRule::SameTerm,
+        "r6" => RepairRule::GiveUpUnderLeader,
         _ => return None,
     })
 }

@@ -200,7 +200,7 @@ impl Node {
 }
 
 impl World {
-    /// The events of this module, and those of a fork, that are possible at a member.
+    /// The events of this module, and those of a fork or a repair, that are possible at a member.
     pub(crate) fn storage_events(&self, state: &State, member: usize) -> Vec<EventKey> {
         let mut events = Vec::new();
         if self.setup.has_installs {
@@ -213,7 +213,11 @@ impl World {
             let covered = others.filter_map(|it| it.log.get(..index_of(it.snapshot_position())));
             events.extend(covered.map(|entries| StorageEvent::Copy(Snapshot::of(entries))));
         }
-        events.into_iter().map(EventKey::Storage).chain(self.fork_event(state, member)).collect()
+        let events = events.into_iter().map(EventKey::Storage);
+        events
+            .chain(self.fork_event(state, member))
+            .chain(self.repair_events(state, member))
+            .collect()
     }
 
     /// A member installs a snapshot at any later start, whatever has happened since it fetched the

@@ -402,9 +402,8 @@ impl World {
             let text = self.violations.get(&effect).cloned().unwrap_or_default();
             return Some(format!("member {member}: {text}"));
         }
-        if let Some(text) =
-            self.check_purge(before, key).or_else(|| self.check_source(before, member, key))
-        {
+        let text = self.check_purge(before, key).or_else(|| self.check_source(before, member, key));
+        if let Some(text) = text.or_else(|| self.check_deletion((before, after), member, key)) {
             return Some(format!("member {member} {text}"));
         }
         match self.extend_ghost(before, after, member, key) {
@@ -469,13 +468,15 @@ impl World {
         let (is_disk_lost, is_corrupt) = (key == EventKey::LoseDisk, key.is_corruption());
         let is_replaced = key == EventKey::ReplaceDisk;
         let is_forked = key == EventKey::KeepLog || !self.ghost(after).histories.is_empty();
-        if is_unchanged && !is_forked && !is_disk_lost && !is_replaced && !is_corrupt {
+        let is_fault = is_disk_lost || is_replaced || is_corrupt || key.is_damage();
+        if is_unchanged && !is_forked && !is_fault {
             return Ok(known);
         }
         let mut ghost = self.ghosts[known as usize].0.clone();
         ghost.lost_disks += u32::from(is_disk_lost);
         ghost.replaced_disks += u32::from(is_replaced);
         ghost.corruptions += u32::from(is_corrupt);
+        ghost.damages += u32::from(key.is_damage());
         let cluster: Vec<&MemberState> =
             (0..self.setup.members).map(|member| self.member(after, member)).collect();
         ghost.update_histories(&cluster, member, key);

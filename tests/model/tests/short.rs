@@ -124,6 +124,35 @@ fn the_check_fails_without_each_of_the_rules_for_losses() {
 }
 
 #[test]
+fn damaged_entries_are_repaired_and_no_intact_committed_entry_is_deleted() {
+    let everywhere = Setup { damages: 3, has_crashes: false, ..Setup::new(1, 2) };
+    let slow = Setup { damages: 1, has_slow_pieces: true, has_give_ups: true, ..Setup::new(1, 2) };
+    for setup in [everywhere, slow, Setup { damages: 1, has_crashes: false, ..Setup::new(2, 1) }] {
+        let (search, report) = run(setup);
+        assert_eq!(report.verdict, Verdict::Exhausted);
+        assert!(report.states > 10_000, "{}", report.states);
+        // No check is made if an entry that may be committed is damaged on all living members.
+        let liveness = search.liveness(30);
+        assert!(liveness.checks >= 40 && liveness.stuck.is_none(), "{liveness:?}");
+    }
+}
+
+#[test]
+fn the_check_fails_without_each_of_the_rules_for_holes() {
+    let without = |rule, damages, terms, entries| {
+        let setup = Setup { damages, has_give_ups: rule == "r6", ..Setup::new(terms, entries) };
+        violation(Setup { has_slow_pieces: rule == "reread", ..setup.without(rule).unwrap() })
+    };
+    assert!(without("r1", 1, 1, 2).contains("deletes committed entry 1"));
+    assert!(without("r2", 1, 2, 1).contains("lacks some of"));
+    assert!(without("r3", 1, 2, 1).contains("leads although it cannot read"));
+    assert!(without("r4", 1, 1, 1).contains("acknowledges entry 0"));
+    assert!(without("r5", 1, 2, 1).contains("repairs entry 0 of term 0 with one of term 1"));
+    assert!(without("r6", 2, 1, 2).contains("deletes committed entry 1"));
+    assert!(without("reread", 0, 2, 1).contains("gives entry 0 as one of term 0"));
+}
+
+#[test]
 fn the_liveness_check_fails_if_leaders_never_step_down() {
     let (search, _) = run(Setup::new(2, 1).without("l4").unwrap());
     assert!(search.liveness(2_000).stuck.is_some());

@@ -4,7 +4,9 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)] // Helpers of tests.
 
 use crate::world::check::{Check, Totals};
-use crate::world::{Faults, World, run_with_corruption, run_with_faults, run_with_replaced_disks};
+use crate::world::{
+    Faults, World, run_with_corruption, run_with_damage, run_with_faults, run_with_replaced_disks,
+};
 use consensus::Rules;
 
 /// Number of seeds for each test: `default`, or the value of the environment variable
@@ -56,6 +58,16 @@ fn three_members_with_corrupt_logs_keep_the_invariants() {
 fn five_members_with_corrupt_logs_keep_the_invariants() {
     let totals = run(5, seeds(30), run_with_corruption);
     assert!(totals.losses > 30 && totals.regains > 30, "{totals:?}");
+}
+
+#[test]
+fn members_with_holes_in_all_logs_keep_the_invariants() {
+    for (members, count) in [(3, 60), (5, 30)] {
+        let simulate: Simulation =
+            |seed, members, _, steps| run_with_damage(seed, members, None, steps);
+        let totals = run(members, seeds(count), simulate);
+        assert!(totals.repaired > 10 * count && totals.truncations > 0, "{totals:?}");
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod bench;
 mod bugs;
 mod catch_up;
 mod cluster;
+mod holes;
 mod loss;
 mod membership;
 mod open_points;

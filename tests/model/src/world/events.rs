@@ -4,6 +4,7 @@ use consensus::{Incarnation, MemberId};
 
 use super::{State, World};
 use crate::node::{Entry, Event, Node};
+use crate::repair::RepairEvent;
 use crate::storage::{Damage, StorageEvent};
 
 /// An [`Event`] at a member, with the number of a message instead of the message. It is a part of
@@ -35,6 +36,8 @@ pub enum EventKey {
     Snapshot,
     /// A purge, or a snapshot of another member.
     Storage(StorageEvent),
+    /// Damage of an entry, or a step of its repair.
+    Repair(RepairEvent),
     /// The member, as leader, appends a client's message.
     Append,
     /// The member, as leader, records the next entry of its own publication.
@@ -54,7 +57,13 @@ impl EventKey {
                 | Self::LoseDisk
                 | Self::ReplaceDisk
                 | Self::Storage(StorageEvent::Install(..))
+                | Self::Repair(RepairEvent::CheckedRestart)
         )
+    }
+
+    /// Whether an entry is damaged in this event.
+    pub(crate) const fn is_damage(self) -> bool {
+        matches!(self, Self::Repair(RepairEvent::Damage(_)))
     }
 
     /// Whether a log or a snapshot becomes corrupt in this event.
@@ -83,6 +92,7 @@ impl World {
             EventKey::Corrupt(from) => Event::Corrupt(usize::from(from)),
             EventKey::Snapshot => Event::Snapshot,
             EventKey::Storage(event) => Event::Storage(event),
+            EventKey::Repair(event) => Event::Repair(event),
             EventKey::Append => Event::Append,
             EventKey::RecordOwn => Event::RecordOwn,
             EventKey::Join => Event::Join,
@@ -133,10 +143,7 @@ impl World {
 pub fn next_log_event<'a>(nodes: impl Fn(usize) -> &'a Node, member: usize) -> Option<EventKey> {
     let own = nodes(member);
     let next = own.disk.log.len();
-    let recorded = |source: usize| {
-        let disk = &nodes(source).disk;
-        disk.log.get(next).copied().filter(|_| next >= disk.log_start)
-    };
+    let recorded = |source: usize| nodes(source).disk.intact_entry(next);
     if let Some(replication) = own.agent.replication {
         return recorded(replication.from).map(EventKey::RecordRemote);
     }

@@ -35,6 +35,8 @@ pub struct Totals {
     pub regains: u64,
     /// Replaced disks.
     pub replaced: u64,
+    /// Damaged entries that were repaired.
+    pub repaired: u64,
 }
 
 impl Totals {
@@ -64,6 +66,7 @@ impl Totals {
         self.losses += other.losses;
         self.regains += other.regains;
         self.replaced += other.replaced;
+        self.repaired += other.repaired;
     }
 }
 

@@ -15,11 +15,12 @@ use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use check::Check;
+use consensus::repair::RepairRule;
 use consensus::{
     Config, Control, ElectionState, Incarnation, Introduction, LeadershipTermId, MemberId, Rules,
     Timeouts,
 };
-use node::{Disk, Message, Node};
+use node::{Disk, Fetch, Message, Node};
 use wire::time::{EpochNanos, Nanos, Now};
 
 /// Length of a step in nanoseconds.
@@ -120,6 +121,8 @@ pub struct Faults {
     pub torn_one_in: u64,
     /// Corruption of a log recording.
     pub corrupt_one_in: u64,
+    /// Damage of a few entries, which members repair.
+    pub damage_one_in: u64,
     /// How often a member gets an empty disk.
     pub replace_one_in: u64,
     /// Whether a network fault changes all links at random, and crashed nodes restart soon.
@@ -135,6 +138,7 @@ impl Faults {
         cut_one_in: 0,
         torn_one_in: 0,
         corrupt_one_in: 0,
+        damage_one_in: 0,
         replace_one_in: 0,
         is_harsh: false,
     };
@@ -149,6 +153,7 @@ impl Faults {
             cut_one_in: [0, 100, 300][dice.below(3) as usize],
             torn_one_in: [0, 200, 40][dice.below(3) as usize],
             corrupt_one_in: 0,
+            damage_one_in: 0,
             replace_one_in: 0,
             is_harsh: false,
         }
@@ -164,6 +169,7 @@ impl Faults {
             cut_one_in: [20, 60, 150][dice.below(3) as usize],
             torn_one_in: [0, 60][dice.below(2) as usize],
             corrupt_one_in: 0,
+            damage_one_in: 0,
             replace_one_in: 0,
             is_harsh: true,
         }
@@ -202,6 +208,12 @@ pub struct World {
     pub workload: bool,
     /// [`run`] sets `faults.replace_one_in` to this value.
     pub replace_one_in: u64,
+    /// [`run`] sets `faults.damage_one_in` to this value.
+    pub damage_one_in: u64,
+    /// The pieces under way.
+    pub fetches: Vec<Fetch>,
+    /// A rule for holes that no member follows after its next start.
+    pub skipped_rule: Option<RepairRule>,
     /// Members that send no introductions, like members of Aeron.
     pub silent: Vec<usize>,
     /// All changes of election states that occurred.
@@ -242,6 +254,9 @@ impl World {
             check: Check::new(members),
             workload: true,
             replace_one_in: 0,
+            damage_one_in: 0,
+            fetches: Vec::new(),
+            skipped_rule: None,
             silent: Vec::new(),
             transitions: BTreeSet::new(),
             trace: std::env::var_os("CONSENSUS_TRACE").is_some(),
@@ -262,6 +277,12 @@ impl World {
         let (seed, now) = (self.dice.roll(), self.now());
         self.check.totals.snapshot_restarts += u64::from(self.nodes[index].disk.snapshot.is_some());
         self.nodes[index].start(seed, now);
+        if let (Some(core), Some(rule)) = (&mut self.nodes[index].core, self.skipped_rule) {
+            core.switch_off_for_repair(rule);
+        }
+        if seed.is_multiple_of(2) {
+            self.report_holes(index);
+        }
         self.check.restarted(index);
     }
 
@@ -275,6 +296,7 @@ impl World {
         let delay = if self.faults.is_harsh { 60 } else { 400 };
         node.restart_at = self.step + 20 + self.dice.below(delay);
         self.check.totals.crashes += 1;
+        self.end_reads(index);
         for stream in self.streams.values_mut().filter(|stream| stream.leader == index) {
             stream.is_closed = true;
         }
@@ -305,6 +327,7 @@ impl World {
     pub fn run_step(&mut self) {
         self.step += 1;
         self.inject_faults();
+        self.step_fetches();
         for index in 0..self.nodes.len() {
             if self.nodes[index].core.is_none() {
                 if self.nodes[index].restart_at <= self.step {
@@ -342,6 +365,9 @@ impl World {
         }
         if self.dice.one_in(self.faults.corrupt_one_in) {
             self.corrupt_log();
+        }
+        if self.dice.one_in(self.faults.damage_one_in) {
+            self.damage_log();
         }
         if self.dice.one_in(self.faults.replace_one_in) {
             let index = self.dice.below(members as u64) as usize;
@@ -518,6 +544,19 @@ pub fn run_with_corruption(
     run(World::new(seed, members, rules), seed, 100, steps)
 }
 
+/// Like [`run_with_faults`], but entries are also damaged, on all members at once.
+pub fn run_with_damage(
+    seed: u64,
+    members: usize,
+    skipped_rule: Option<RepairRule>,
+    steps: u64,
+) -> (Check, Option<String>) {
+    let mut world = World::new(seed, members, Rules::default());
+    (world.damage_one_in, world.skipped_rule) = (40, skipped_rule);
+    (0..members).for_each(|index| world.start(index));
+    run(world, seed, 0, steps)
+}
+
 /// Like [`run_with_faults`], but members also get empty disks.
 pub fn run_with_replaced_disks(
     seed: u64,
@@ -537,6 +576,7 @@ fn run(mut world: World, seed: u64, corrupt_one_in: u64, steps: u64) -> (Check, 
         if is_harsh { Faults::harsh(&mut world.dice) } else { Faults::rolled(&mut world.dice) };
     world.faults.corrupt_one_in = corrupt_one_in;
     world.faults.replace_one_in = world.replace_one_in;
+    world.faults.damage_one_in = world.damage_one_in;
     world.run_steps(steps);
     if world.check.violation.is_none() {
         world.heal();

@@ -6,6 +6,10 @@
 //! docs/internals/invariants.md explains the invariants, such as I-6, and
 //! docs/internals/election.md the rules, such as H3.
 
+mod holes;
+
+use std::collections::BTreeSet;
+
 use consensus::{
     Admit, ArchiveAction, ArchiveInput, ClientAction, ClientInput, ClusterSessionId, Config,
     Consensus, Control, CorrelationId, Incarnation, Ingress, Input, Introduction, KnownMemberships,
@@ -17,6 +21,7 @@ use wire::position::Position;
 use wire::time::Now;
 
 use super::{Entry, Event, Stream, World, term};
+pub use holes::Fetch;
 
 pub type Message = PeerMessage;
 
@@ -113,6 +118,8 @@ pub struct Disk {
     pub snapshot: Option<(i64, i64, i64, Vec<Item>)>,
     /// Index of the first corrupt entry in `log`.
     pub corrupt_from: Option<usize>,
+    /// Indices of the damaged entries, which members repair.
+    pub damaged: BTreeSet<usize>,
     /// The part of the log that was lost and is not recovered yet.
     pub loss: Option<Loss>,
     pub incarnation: Incarnation,
@@ -132,6 +139,7 @@ impl Disk {
             log: Vec::new(),
             snapshot: None,
             corrupt_from: None,
+            damaged: BTreeSet::new(),
             loss: None,
             incarnation,
             former: None,
@@ -145,9 +153,11 @@ impl Disk {
         self.corrupt_from.is_some_and(|from| from < self.log.len())
     }
 
-    /// The entry at this index, unless it is corrupt.
+    /// The entry at this index, unless it is corrupt or damaged.
     fn intact_entry(&self, at: usize) -> Option<&Entry> {
-        self.log.get(at).filter(|_| self.corrupt_from.is_none_or(|from| at < from))
+        let is_intact =
+            self.corrupt_from.is_none_or(|from| at < from) && !self.damaged.contains(&at);
+        self.log.get(at).filter(|_| is_intact)
     }
 
     /// Whether the member had acknowledged the entry at this index before it lost a part of its
@@ -159,6 +169,7 @@ impl Disk {
 
     fn truncate(&mut self, position: Position) {
         self.log.truncate(position.0 as usize / 32);
+        self.damaged.retain(|&at| at < self.log.len());
         self.corrupt_from = self.corrupt_from.filter(|_| self.is_corrupt());
     }
 
@@ -396,6 +407,7 @@ impl World {
     pub fn step_node(&mut self, index: usize) {
         self.feed_completions(index);
         self.find_corruption(index);
+        self.find_holes(index);
         self.step_archive(index);
         self.read_log(index);
         self.step_service(index);
@@ -543,6 +555,11 @@ impl World {
             }
             if self.nodes[index].disk.corrupt_from.is_some_and(|from| from <= at) {
                 return;
+            }
+            // Only a replay reads from the disk.
+            if core.status().log_end().is_some() && self.nodes[index].disk.damaged.contains(&at) {
+                let closed = ArchiveInput::ImageClosed { is_end_of_stream: true };
+                return self.feed(index, Input::Archive(closed));
             }
             let Some(entry) = self.nodes[index].disk.log.get(at).cloned() else {
                 self.check.fail(format!("the log limit of {index} is beyond its recording"));
@@ -798,6 +815,7 @@ impl World {
                 self.nodes[index].agent.replication = Some((from_member.0 as usize, stop));
             }
             ArchiveAction::Truncate { position } => {
+                self.check_truncation(index, position);
                 self.nodes[index].disk.truncate(position);
                 self.nodes[index].complete(due, ArchiveInput::Truncated { position });
             }
