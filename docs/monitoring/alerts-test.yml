@@ -124,3 +124,12 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="CoracleFeedIncomplete", alertstate="firing"})
         eval_time: 31m
         exp_samples: [{labels: '{instance="member"}', value: 1}]
+  - name: a wrong clock raises an alert if it stays wrong
+    interval: 1m
+    input_series:
+      - {series: 'coracle_member_clock_fault{instance="stays"}', values: 0 1 1 1}
+      - {series: 'coracle_member_clock_fault{instance="was set"}', values: 0 1 0 0}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CoracleClockWrong", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="stays"}', value: 1}]

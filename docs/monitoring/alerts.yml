@@ -130,6 +130,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The members of cluster {{ $labels.cluster_id }} run different builds"
+      - alert: CoracleClockWrong
+        expr: coracle_member_clock_fault > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from those of the other members"
       - alert: CoracleSessionLimit
         expr: increase(coracle_member_sessions_over_limit_total[5m]) > 0
         labels: {severity: warning}

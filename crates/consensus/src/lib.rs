@@ -92,6 +92,10 @@
 //! fetch them from other members as the module `repair` allows. An agent that cannot repair passes
 //! in [`ArchiveInput::Rotten`] instead, and the member truncates its log.
 //!
+//! **Clocks**: pass in the reports of other members as [`Extension::Clock`]. Every few milliseconds
+//! call `Consensus::poll_clock_report`, and then `Consensus::announce_time`. An agent that calls
+//! neither gives the log the time of its own wall clock.
+//!
 //! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Extension::Read`], and call
 //! [`Consensus::drain_read_messages`] while [`Status::has_reads`]. A service may answer once it has
 //! reached [`Status::read_position`].
@@ -143,6 +147,7 @@ pub use interface::message::{
 };
 pub use interface::status::Status;
 pub use log::clock::ClockNotice;
+pub use log::clock::agreement::ClockVerdict;
 pub use log::loss::Loss;
 pub use log::term::{Incoherent, TermRecord, TermTable};
 pub use log::{Admit, SessionHeader};

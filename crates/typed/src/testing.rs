@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_service::managed::ReleaseState;
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, Query};
-use wire::cluster::rules::{FORMAT, Limit, Signal};
+use wire::cluster::rules::{FINGERPRINTS_FORMAT, Limit, Signal};
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
@@ -23,7 +23,7 @@ pub struct TestService<S> {
 impl<S: Service> Default for TestService<S> {
     fn default() -> Self {
         let mut this = Self { cluster: TestCluster::new(Typed::default()), number: 0 };
-        this.signal(Signal::Format(FORMAT));
+        this.signal(Signal::Format(FINGERPRINTS_FORMAT));
         this.signal(Signal::Begin(S::RULES));
         this.log_constants();
         this.cluster.open(SESSION);

@@ -28,6 +28,8 @@
 //! member.
 
 pub mod backup;
+#[doc(hidden)]
+pub mod clock;
 pub mod egress;
 #[doc(hidden)]
 pub mod feed;

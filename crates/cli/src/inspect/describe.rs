@@ -124,7 +124,7 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
     let status = member.status(now);
     match (status.consensus(), DriverDirectory::open(&member.aeron_directory)) {
         (Some(consensus), _) => {
-            text += &(counters(consensus) + &format(consensus));
+            text += &(counters(consensus) + &format(consensus) + &clock(consensus));
             text.extend(consensus.join.as_ref().map(snapshot_join::describe));
             text += &(leadership(consensus) + &health(&status) + &encryption(&status));
         }
@@ -160,14 +160,23 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
 
 fn format(consensus: &ConsensusStatus) -> String {
     let Some(format) = consensus.format else { return String::new() };
-    let remark = if format < coracle::wire::cluster::rules::FORMAT.into() {
+    let remark = if format < coracle::wire::cluster::rules::FINGERPRINTS_FORMAT.into() {
         ": releases are not checked against the past until `coracle activate`"
     } else if consensus.holds_output {
         ", and answers wait for fingerprints: the members run different builds"
+    } else if format < coracle::wire::cluster::rules::FORMAT.into() {
+        ": idempotency keys age during an outage until `coracle activate`"
     } else {
         ""
     };
     format!("format     {format}{remark}\n")
+}
+
+fn clock(consensus: &ConsensusStatus) -> String {
+    let fault = coracle::cluster::clocks::ClockFault::from_code(consensus.clock_fault);
+    let seconds = consensus.clock_error_ms.unsigned_abs().saturating_add(500) / 1000;
+    let direction = if consensus.clock_error_ms < 0 { "behind" } else { "ahead" };
+    fault.map(|it| format!("clock      {seconds} s {direction}: {it}\n")).unwrap_or_default()
 }
 
 fn encryption(status: &Status) -> String {

@@ -111,7 +111,8 @@ impl Feed {
         if let Some(store) = self.store.as_mut().filter(|it| it.is_listed) {
             store.needs_review = false;
             let age = Some(config.feed_age.0.as_millis()).filter(|age| *age > 0);
-            let time_min = age.map_or(i64::MIN, |age| host.event.millis().saturating_sub(age));
+            let time_min =
+                age.map_or(i64::MIN, |age| host.timeline.time_before(host.event.millis(), age));
             let index = &mut store.index;
             index.review(
                 base,

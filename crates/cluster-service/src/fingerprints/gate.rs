@@ -199,7 +199,7 @@ impl Gate {
         if marker.holds {
             self.released_build = 0;
         }
-        (self.format, self.awaits_marker) = (marker.format, false);
+        (self.format, self.awaits_marker) = (self.format.max(marker.format), false);
         (self.marker, self.has_hash) = (Some((position, state)), state.hash.is_some());
         self.precedes_shutdown = marker.precedes_shutdown;
         self.refuted

@@ -6,6 +6,7 @@
 
 mod held;
 mod past;
+mod running_time;
 pub(crate) mod session;
 
 use std::any::Any;
@@ -39,6 +40,7 @@ use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, T
 use crate::snapshot::pieces::Joiner;
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 use crate::state::hash::next_hash_time;
+use crate::state::timeline::Timeline;
 
 /// What to do after an event has been handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,7 @@ pub(crate) struct Host {
     pub(crate) sessions: Sessions,
     pub(crate) gauges: Gauges,
     pub(crate) tail: Tail,
+    pub(crate) timeline: Timeline,
     /// Used while a snapshot is loaded.
     pub(crate) pieces: Joiner,
     pub(crate) failure: Option<String>,
@@ -114,6 +117,7 @@ impl Host {
             sessions: Sessions::default(),
             gauges: Gauges::default(),
             tail: Tail::default(),
+            timeline: Timeline::default(),
             pieces: Joiner::default(),
             failure: None,
             is_running: false,
@@ -164,7 +168,8 @@ impl Host {
         let Self { service, requests, sessions, gauges, failure, event, aeron, tail, .. } = self;
         let mut cluster = Cluster::new(event, requests, sessions, gauges, failure)
             .with_aeron(aeron.as_ref())
-            .with_tail(Some(tail));
+            .with_tail(Some(tail))
+            .with_timeline(Some(&self.timeline));
         catch_unwind(AssertUnwindSafe(|| call(&mut **service, &mut cluster)))
     }
 
@@ -230,6 +235,7 @@ impl Host {
     pub(crate) fn on_start(&mut self) {
         self.call_without_requests("on_start", |service, cluster| service.on_start(cluster));
         self.is_running = true;
+        self.timeline.set_second(self.event.millis());
         self.check_start();
         if runtime::point::is_bug_injected("feed-duplicate") {
             let last = self.tail.events().last().map(<[u8]>::to_vec);
@@ -373,6 +379,7 @@ impl Host {
     #[cold]
     fn report_state_hash(&mut self) {
         self.next_hash_time = next_hash_time(self.event.time, self.event.time_unit);
+        self.on_second();
         if !self.gate.is_active() {
             let state = self.state();
             self.report_hash(state);
@@ -524,7 +531,11 @@ impl Host {
 
     /// Ignores snapshot requests with flags, which are for standby nodes.
     fn on_action(&mut self, event: &ClusterActionRequest) -> EventOutcome {
+        let last = self.event.millis();
         self.event.time = event.timestamp;
+        if event.action == ClusterAction::Resume {
+            self.on_outage(last);
+        }
         // No fingerprint follows in an idle log, and the member is ready only after such a vote.
         if !self.gate.is_open() {
             self.report_vote();
@@ -535,8 +546,10 @@ impl Host {
 
     fn on_new_term(&mut self, event: &NewLeadershipTermEvent) -> Result<(), String> {
         self.check_version(event.app_version)?;
+        let last = self.event.millis();
         self.event.time = event.timestamp;
         self.event.time_unit = event.time_unit;
+        self.on_outage(last);
         self.event.leadership_term_id = event.leadership_term_id;
         let term = LeadershipTerm {
             id: event.leadership_term_id,

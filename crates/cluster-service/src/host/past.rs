@@ -8,7 +8,7 @@ use runtime::point::is_bug_injected;
 use wire::cluster::fingerprint::{
     Fingerprint, FingerprintMessage, Marker, Receipt, SnapshotFingerprint, StateVote,
 };
-use wire::cluster::rules::FORMAT;
+use wire::cluster::rules::{FORMAT, RUNNING_TIME_FORMAT};
 use wire::cluster::state_hash::StateHash;
 use wire::position::Position;
 
@@ -60,7 +60,10 @@ impl Host {
         let Event { position, service_id, .. } = self.event;
         let (vote, format) = (self.gate.vote(position), self.managed().map(|it| it.format()));
         let (is_typed, format) = (format.is_some(), format.unwrap_or(0).cast_signed());
-        let vote = StateVote { service_id, is_typed, format: vote.format.max(format), ..vote };
+        // Keys need a format as a state hash does. Without a hash, each fingerprint is 0.
+        let has_hash = vote.has_hash || self.agrees(|it| it.accepts_callers());
+        let format = vote.format.max(format);
+        let vote = StateVote { service_id, is_typed, format, has_hash, ..vote };
         self.requests.push(&vote, position);
     }
 
@@ -158,7 +161,10 @@ impl Host {
         match FingerprintMessage::decode(message).map_err(invalid)? {
             Some(FingerprintMessage::Marker(marker)) => self.on_marker(&marker)?,
             Some(FingerprintMessage::Fingerprint(it)) => self.on_fingerprint(&it)?,
-            _ => return Ok(()),
+            _ => {
+                self.on_time_entry(message);
+                return Ok(());
+            }
         }
         self.follow_gate();
         if !self.has_failed() {
@@ -169,6 +175,9 @@ impl Host {
 
     fn on_marker(&mut self, marker: &Marker) -> Result<(), String> {
         check_format(marker.format)?;
+        if marker.format >= RUNNING_TIME_FORMAT.cast_signed() {
+            self.timeline.begin_announcements(self.event.millis());
+        }
         self.check_receipt(self.gate.last_event());
         let state = self.state();
         self.marked = state;

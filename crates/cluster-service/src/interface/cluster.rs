@@ -14,6 +14,7 @@ use crate::feed::tail::Tail;
 use crate::interface::message_claim::MessageClaim;
 use crate::requests::{MessageTooLong, Requests};
 use crate::service::{ClusterSessionId, TimerId};
+use crate::state::timeline::Timeline;
 
 pub use emit::EventTooLong;
 pub use recording::Recording;
@@ -138,6 +139,8 @@ pub struct Cluster<'a> {
     aeron: Option<&'a Handle>,
     /// Without one, emitted events are dropped.
     tail: Option<&'a mut Tail>,
+    /// Without one, keys age by the time of the log.
+    timeline: Option<&'a Timeline>,
 }
 
 impl<'a> Cluster<'a> {
@@ -150,17 +153,29 @@ impl<'a> Cluster<'a> {
         gauges: &'a mut Gauges,
         failure: &'a mut Option<String>,
     ) -> Self {
-        Self { event, requests, egress, gauges, failure, aeron: None, tail: None }
+        Self { event, requests, egress, gauges, failure, aeron: None, tail: None, timeline: None }
     }
 
     /// The same handle with a shorter lifetime.
     #[doc(hidden)]
     #[inline]
     pub fn reborrow(&mut self) -> Cluster<'_> {
-        let Self { event, requests, egress, gauges, failure, aeron, tail } = self;
+        let Self { event, requests, egress, gauges, failure, aeron, tail, timeline } = self;
         Cluster::new(event, requests, *egress, gauges, failure)
             .with_aeron(*aeron)
             .with_tail(tail.as_deref_mut())
+            .with_timeline(*timeline)
+    }
+
+    #[inline]
+    pub(crate) fn with_timeline(self, timeline: Option<&'a Timeline>) -> Self {
+        Self { timeline, ..self }
+    }
+
+    /// The time by which idempotency keys age, in milliseconds.
+    pub(crate) fn key_time(&self) -> i64 {
+        let time = self.event.millis();
+        self.timeline.map_or(time, |it| it.key_time(time))
     }
 
     /// Sets the client of the media driver that [`Cluster::aeron`] returns.

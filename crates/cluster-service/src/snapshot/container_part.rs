@@ -1,5 +1,6 @@
 //! Writes and reads the container's own part of a snapshot: a begin marker, the open sessions, the
-//! newest events of the feed, the confirmed hash and an end marker. The service's part follows.
+//! newest events of the feed, the timeline, the confirmed hash and an end marker. The service's
+//! part follows.
 
 use wire::cluster::TimeUnit;
 use wire::cluster::feed::FeedTail;
@@ -39,6 +40,9 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
         );
     }
     host.tail.records().for_each(|record| write_message(&mut writer, &record));
+    let (stretches, timeline) = host.timeline.records(host.event.time);
+    stretches.for_each(|record| write_message(&mut writer, &record));
+    timeline.iter().for_each(|record| write_message(&mut writer, record));
     host.gate.record().iter().for_each(|record| write_message(&mut writer, record));
     write_message(&mut writer, &marker(SnapshotMark::End));
 }
@@ -109,6 +113,7 @@ pub(crate) fn read(
         }
         (LoadProgress::Sessions, None) => {
             FeedTail::decode(message).into_iter().for_each(|record| host.tail.restore(record));
+            host.restore_timeline(message);
             if let Ok(record) = SnapshotFingerprint::decode(message) {
                 host.on_snapshot_fingerprint(record)?;
             }

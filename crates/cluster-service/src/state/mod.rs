@@ -3,4 +3,5 @@
 pub mod deduplication;
 pub(crate) mod hash;
 pub mod outbox;
+pub(crate) mod timeline;
 pub(crate) mod timers;

@@ -5,6 +5,8 @@
 //! each other: what one needs from another is in [`Facts`](crate::member::Facts).
 
 pub mod backup_server;
+#[doc(hidden)]
+pub mod clocks;
 pub(crate) mod corruption;
 mod diagnosis;
 pub mod disk_space;
@@ -51,6 +53,7 @@ features! { |member, start|
     corruption: corruption::CorruptionWatch => default();
     diagnosis: diagnosis::Diagnosis => new(member);
     snapshot_check: snapshot_check::SnapshotValidation => default();
+    clocks: clocks::Clocks => default();
     transfer: transfer::Transfer => new(member, start.now);
     state_hash: state_hash::StateHashes => default();
     fingerprints: fingerprints::Fingerprints => default();

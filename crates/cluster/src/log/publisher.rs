@@ -4,6 +4,7 @@
 use client::{ExclusivePublication, OfferError};
 use consensus::{LogAction, Outcome, SessionHeader};
 use wire::bytes::{EncodeError, SemanticVersion};
+use wire::cluster::clock::RunningTime;
 use wire::cluster::fingerprint::FingerprintMessage;
 use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader, payload_length_max};
 use wire::cluster::log::{
@@ -12,6 +13,7 @@ use wire::cluster::log::{
 };
 use wire::cluster::{CloseReason, TimeUnit};
 use wire::frame::DATA_HEADER_LENGTH;
+use wire::message::Message as _;
 use wire::position::{Position, align_frame};
 
 /// Why a message cannot be appended to the log.
@@ -79,6 +81,16 @@ impl LogPublisher {
     pub(crate) fn append_own(
         &mut self,
         entry: &FingerprintMessage,
+    ) -> Result<Outcome, AppendError> {
+        self.buffer.resize(entry.encoded_length(), 0);
+        entry.encode(&mut self.buffer)?;
+        outcome(self.publication.offer(&self.buffer))
+    }
+
+    /// Fails like [`Self::append`].
+    pub(crate) fn append_running_time(
+        &mut self,
+        entry: &RunningTime,
     ) -> Result<Outcome, AppendError> {
         self.buffer.resize(entry.encoded_length(), 0);
         entry.encode(&mut self.buffer)?;

@@ -66,7 +66,7 @@ pub fn describe_clock(notice: &ClockNotice) -> String {
             seconds(step.0.saturating_abs())
         ),
         ClockNotice::Behind(behind) => format!(
-            "the wall clock of this host is {} s behind the time of the log: until it has caught \
+            "the wall clocks are {} s behind the time of the log: until they have caught \
              up, the time that services see runs slower by an eighth \
              (docs/operating/hosts.md, \"Clocks\")",
             seconds(behind.0)

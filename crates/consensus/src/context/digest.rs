@@ -202,6 +202,8 @@ impl Context {
             control,
             // They have a model check of their own.
             fingerprints: _,
+            // Only the time stamps of entries depend on it.
+            clocks: _,
             out: _,
             counters: _,
             halt,

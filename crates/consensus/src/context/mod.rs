@@ -18,6 +18,7 @@ use crate::interface::action::{ActionQueues, ArchiveAction, Persist, ServiceActi
 use crate::interface::config::Config;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::message::{CanvassPosition, PeerMessage};
+use crate::log::clock::watch::ClockWatch;
 use crate::log::loss::Loss;
 use crate::log::own_log::Log;
 use crate::log::term::{Incoherent, TermRecord, TermTable};
@@ -151,6 +152,7 @@ pub(crate) struct Context {
     pub(crate) state: ReplicatedState,
     pub(crate) control: Control,
     pub(crate) fingerprints: Recorder,
+    pub(crate) clocks: ClockWatch,
     pub(crate) out: ActionQueues,
     pub(crate) counters: Counters,
     pub(crate) halt: Option<Halt>,
@@ -200,6 +202,7 @@ impl Context {
                 config.members.len(),
                 config.service_count,
             ),
+            clocks: ClockWatch::default(),
             out: ActionQueues::default(),
             counters: Counters {
                 // If `cut` is `None`, an earlier run has already counted the loss and truncated the

@@ -11,7 +11,7 @@ mod recorder;
 mod votes;
 
 use wire::cluster::fingerprint::FingerprintMessage;
-use wire::cluster::rules::{FORMAT, Signal};
+use wire::cluster::rules::{FINGERPRINTS_FORMAT, Signal};
 use wire::time::{Nanos, Now};
 
 pub use recorder::{Entry, Intent, Recorder};
@@ -49,7 +49,7 @@ pub enum Append<'a> {
 pub enum NotActivated {
     /// This member does not lead.
     NotLeader,
-    /// No service has a state hash, so the format would change nothing.
+    /// No service has a state hash or idempotency keys, so the format would change nothing.
     NoStateHash,
     /// This member is down, or one of its programs lacks the format.
     Lacking(MemberId),
@@ -103,7 +103,7 @@ impl Consensus {
             return Err(NotActivated::NotLeader);
         } else if !self.ctx.fingerprints.own_votes().any(|it| it.has_hash) {
             return Err(NotActivated::NoStateHash);
-        } else if !self.ctx.fingerprints.is_active()
+        } else if !self.ctx.fingerprints.has_newest_format()
             && let Some(member) = self.ctx.member_without_format()
         {
             return Err(NotActivated::Lacking(member));
@@ -127,8 +127,10 @@ impl Consensus {
         if !leads || !may_append || !ctx.out.is_consensus_persisted() {
             return (0, Nanos::MAX);
         }
-        if ctx.fingerprints.awaits_members() && ctx.member_without_format().is_none() {
-            ctx.fingerprints.activate();
+        if ctx.fingerprints.awaits_members()
+            && ctx.members.iter().all(|it| ctx.fingerprints.is_heard(it.id, now.mono))
+        {
+            ctx.fingerprints.activate_common_format(now.mono);
         }
         let intent = if is_handing_over { Intent::HandOver } else { ctx.intent() };
         let mut count = 0;
@@ -138,7 +140,7 @@ impl Consensus {
             let outcome = match entry {
                 Entry::Format => append(Append::Event(&LogAction::Timer {
                     leadership_term_id: ctx.leadership.term,
-                    correlation_id: CorrelationId(Signal::Format(FORMAT).id()),
+                    correlation_id: CorrelationId(Signal::Format(FINGERPRINTS_FORMAT).id()),
                     timestamp,
                 })),
                 Entry::Marker(marker) => append(Append::Message(marker.into())),
@@ -148,7 +150,11 @@ impl Consensus {
                 return (count, now.mono + Nanos::from_millis(1));
             };
             ctx.log.on_append(position, timestamp);
+            let had_running_time = ctx.fingerprints.has_running_time();
             ctx.fingerprints.on_appended(&entry, position, now.mono);
+            if ctx.fingerprints.has_running_time() && !had_running_time {
+                ctx.anchor_running_time();
+            }
             count += 1;
         }
         (count, ctx.fingerprints.due(intent, now.mono))

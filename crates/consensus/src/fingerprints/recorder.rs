@@ -1,7 +1,7 @@
 //! [`Recorder`]: decides when a leader appends markers and fingerprints, and what they say.
 
 use wire::cluster::fingerprint::{Fingerprint, Marker, StateVote};
-use wire::cluster::rules::FORMAT;
+use wire::cluster::rules::{FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT};
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -23,7 +23,7 @@ const PATIENCE: Nanos = Nanos::from_secs(5);
 /// An entry that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// The timer event that activates the newest format for a typed service.
+    /// The timer event that activates fingerprints for a typed service.
     Format,
     /// Lets the services hash their states.
     Marker(Marker),
@@ -62,6 +62,9 @@ struct Round {
 #[derive(Clone, Copy, Debug, Default)]
 struct Term {
     is_active: bool,
+    /// The format of the next marker, and that which the services have from the log.
+    format: u32,
+    logged_format: u32,
     /// Whether the log had no command when the term began.
     is_new: bool,
     is_format_due: bool,
@@ -107,8 +110,11 @@ impl Recorder {
     /// This member has begun a term. Its services have voted after the last entry before it.
     pub fn begin_term(&mut self, now: Nanos) {
         let own = || self.votes.all_own();
+        let format = own().map(|it| it.format).fold(0, i32::max).cast_unsigned();
         self.term = Term {
-            is_active: own().any(|it| it.format > 0),
+            is_active: format > 0,
+            format,
+            logged_format: format,
             is_new: own().all(|it| it.is_new) && own().any(|it| it.has_hash),
             is_holding: own().any(|it| it.released_position < i64::MAX),
             ..Term::default()
@@ -117,15 +123,30 @@ impl Recorder {
         // Only Coracle runs typed services, so the other members need not be heard first.
         let is_typed = self.own_votes().any(|it| it.is_typed);
         let own_id = self.own_votes().next().map(|it| MemberId(it.member_id));
-        if self.term.is_new && is_typed && own_id.is_some_and(|it| self.knows_format(it, now)) {
-            self.activate();
+        if self.term.is_new && is_typed && own_id.is_some_and(|it| self.is_heard(it, now)) {
+            self.activate_common_format(now);
         }
     }
 
     /// Whether all services of a member are heard, and know the newest format.
     #[must_use]
     pub fn knows_format(&self, member: MemberId, now: Nanos) -> bool {
-        self.votes.knows_format(member, now)
+        self.votes.knows_format(member, FORMAT, now)
+    }
+
+    /// Whether all services of a member are heard, and know fingerprints.
+    pub(crate) fn is_heard(&self, member: MemberId, now: Nanos) -> bool {
+        self.votes.knows_format(member, FINGERPRINTS_FORMAT, now)
+    }
+
+    /// Whether the newest format is in force, or is about to be.
+    pub(crate) const fn has_newest_format(&self) -> bool {
+        self.term.format >= FORMAT
+    }
+
+    /// Whether services take the running time from this leader's announcements.
+    pub(crate) const fn has_running_time(&self) -> bool {
+        self.term.logged_format >= RUNNING_TIME_FORMAT
     }
 
     /// Whether this is a new cluster that waits to hear all its members before it activates.
@@ -135,6 +156,16 @@ impl Recorder {
 
     /// Puts the newest format in force, with the next entries.
     pub fn activate(&mut self) {
+        self.activate_format(FORMAT);
+    }
+
+    /// For a new cluster: puts the newest format in force that ends no member which is heard.
+    pub(crate) fn activate_common_format(&mut self, now: Nanos) {
+        self.activate_format(self.votes.common_format(now).max(FINGERPRINTS_FORMAT));
+    }
+
+    fn activate_format(&mut self, format: u32) {
+        self.term.format = self.term.format.max(format);
         if !self.term.is_active {
             let is_format_due = self.own_votes().any(|it| it.is_typed);
             self.term = Term { is_active: true, is_holding: true, is_format_due, ..self.term };
@@ -209,7 +240,7 @@ impl Recorder {
             return Some(Entry::Fingerprint(fingerprint));
         }
         (self.marker_due(intent, do_builds_differ) <= now).then_some(Entry::Marker(Marker {
-            format: FORMAT.cast_signed(),
+            format: self.term.format.cast_signed(),
             holds: self.term.is_holding || do_builds_differ,
             precedes_shutdown: intent == Intent::Shutdown,
         }))
@@ -230,7 +261,7 @@ impl Recorder {
         match (entry, &mut term.round) {
             (Entry::Format, _) => term.is_format_due = false,
             (Entry::Marker(marker), round) => {
-                term.is_holding = marker.holds;
+                (term.is_holding, term.logged_format) = (marker.holds, term.format);
                 *round = Some(Round {
                     position,
                     began: now,
@@ -286,6 +317,7 @@ impl Recorder {
         let has_events = round.quiet_end != end;
         match intent {
             _ if do_builds_differ && !is_holding => AT_ONCE,
+            _ if self.term.logged_format < self.term.format => AT_ONCE,
             Intent::Shutdown if !round.precedes_shutdown => AT_ONCE,
             // A newer marker would only make services that lag miss this one too.
             _ if !self.is_complete(&round) && has_events => round.began + PATIENCE,

@@ -86,10 +86,16 @@ impl Votes {
         self.heard.values().filter(is_fresh)
     }
 
-    /// Whether all services of this member are heard, and know the newest format.
-    pub(super) fn knows_format(&self, member: MemberId, now: Nanos) -> bool {
+    /// The newest format that all services which are heard know.
+    pub(super) fn common_format(&self, now: Nanos) -> u32 {
+        let known = self.fresh(now).map(|it| u32::try_from(it.vote.newest_format).unwrap_or(0));
+        known.fold(FORMAT, u32::min)
+    }
+
+    /// Whether all services of this member are heard, and know `format`.
+    pub(super) fn knows_format(&self, member: MemberId, format: u32, now: Nanos) -> bool {
         let knows = |it: &&Heard| {
-            it.vote.member_id == member.0 && it.vote.newest_format >= FORMAT.cast_signed()
+            it.vote.member_id == member.0 && it.vote.newest_format >= format.cast_signed()
         };
         self.fresh(now).filter(knows).count() == self.service_count as usize
     }

@@ -3,6 +3,7 @@
 
 use alloc::string::String;
 
+use wire::cluster::clock::ClockReport;
 use wire::cluster::fingerprint::StateVote;
 use wire::cluster::progress::ProgressReport;
 use wire::cluster::query::MemberRead;
@@ -71,6 +72,8 @@ pub enum Extension<'a> {
     StateVote(StateVote),
     /// An operator accepts the state of a quorum in which no build can vouch for the last answers.
     WitnessWaived,
+    /// The wall clock of another member.
+    Clock(ClockReport),
 }
 
 impl Consensus {
@@ -112,6 +115,7 @@ impl Consensus {
                 }
             }
             Extension::WitnessWaived => self.ctx.fingerprints.waive_witness(),
+            Extension::Clock(report) => self.on_clock_report(&report, now),
         }
     }
 }

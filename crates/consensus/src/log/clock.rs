@@ -1,4 +1,5 @@
-//! The time of the log: wall-clock time that never goes back.
+//! The time of the log: the wall-clock time of a quorum, which never goes back
+//! (docs/internals/time.md). [`agreement`] finds that time, and [`watch`] sets the clock by it.
 //!
 //! The wall clock of a leader may be behind the log. Either the clock was set back, or that of the
 //! previous leader was ahead. Log time then advances with the monotonic clock, a little slower than
@@ -6,15 +7,15 @@
 //! time for the events that it appends. All members, and the services, take the time from these
 //! events.
 
+pub(crate) mod agreement;
+pub(crate) mod watch;
+
+use wire::cluster::clock::log_span;
 use wire::time::{Nanos, Now};
 
 use crate::Consensus;
 use crate::Status;
 use crate::interface::config::TimeUnit;
-
-/// While the wall clock is behind, log time runs slower than real time by the fraction 1 /
-/// `SLOWDOWN`. So the wall clock catches up by one hour in eight hours.
-const SLOWDOWN: i64 = 8;
 
 /// A step of the wall clock, or its lag behind the log, is reported only if it is at least this
 /// many nanoseconds. A clock that is only slewed does not step by that much between two ticks.
@@ -32,6 +33,9 @@ pub enum ClockNotice {
 /// Compares the clocks of this host, and returns the time for new events of the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogClock {
+    /// How far the agreed time is ahead of the monotonic clock, in nanoseconds. `None` if the agent
+    /// compares no clocks: the wall clock then counts.
+    offset: Option<i64>,
     /// The log time and the monotonic time from which slower log time is computed. Set while the
     /// wall clock is behind the log.
     slowdown_start: Option<(i64, Nanos)>,
@@ -46,48 +50,63 @@ impl LogClock {
     /// The time for the next event of a log whose last event has the time `last`.
     #[inline]
     pub(crate) fn time(&self, now: Now, unit: TimeUnit, last: i64) -> i64 {
-        let wall = unit.from_nanos(now.epoch.0).max(last);
+        let wall = self.wall(now, unit).max(last);
         self.slow_time(now, unit).map_or(wall, |slow| slow.max(wall))
+    }
+
+    #[inline]
+    fn wall(&self, now: Now, unit: TimeUnit) -> i64 {
+        unit.from_nanos(self.offset.map_or(now.epoch.0, |it| now.mono.0.saturating_add(it)))
     }
 
     fn slow_time(&self, now: Now, unit: TimeUnit) -> Option<i64> {
         let (time, since) = self.slowdown_start?;
         let elapsed = (now.mono - since).0;
-        Some(time.saturating_add(unit.from_nanos(elapsed - elapsed / SLOWDOWN)))
+        Some(time.saturating_add(unit.from_nanos(log_span(elapsed, true))))
     }
 
     /// Compares the wall clock with the monotonic clock and with `last`, the time of the last event
     /// in the log. Called at each tick. Only a leader (`leads`) reports that its wall clock is
     /// behind the log.
     pub(crate) fn compare(&mut self, now: Now, unit: TimeUnit, last: i64, leads: bool) {
-        let wall_offset = now.epoch.0.saturating_sub(now.mono.0);
+        let wall_offset = wall_offset(now);
         let step = wall_offset
             .saturating_sub(self.wall_offset.replace(wall_offset).unwrap_or(wall_offset));
         if step.saturating_abs() >= REPORTED_MIN {
             self.notice = Some(ClockNotice::Step(Nanos(step)));
         }
-        let wall = unit.from_nanos(now.epoch.0);
-        let behind = self.time(now, unit, last).saturating_sub(wall);
-        if behind <= 0 {
-            self.slowdown_start = None;
-            self.is_behind_reported = false;
-            return;
-        }
-        // Begins the slowdown. Begins it again if another leader has appended an event with a later
-        // time than the slow time of this member.
-        if self.slow_time(now, unit).is_none_or(|slow| slow < last) {
-            self.slowdown_start = Some((last, now.mono));
-        }
-        let behind = behind.saturating_mul(unit.in_nanos());
+        let behind = self.update_pace(now, unit, last);
         if leads && !self.is_behind_reported && behind >= REPORTED_MIN && self.notice.is_none() {
             self.is_behind_reported = true;
             self.notice = Some(ClockNotice::Behind(Nanos(behind)));
         }
     }
 
+    /// Begins or ends the slowdown. Returns the nanoseconds by which the clock is behind the log.
+    #[inline]
+    fn update_pace(&mut self, now: Now, unit: TimeUnit, last: i64) -> i64 {
+        let behind = self.time(now, unit, last).saturating_sub(self.wall(now, unit));
+        if behind <= 0 {
+            self.slowdown_start = None;
+            self.is_behind_reported = false;
+            return 0;
+        }
+        // Begins the slowdown. Begins it again if another leader has appended an event with a later
+        // time than the slow time of this member.
+        if self.slow_time(now, unit).is_none_or(|slow| slow < last) {
+            self.slowdown_start = Some((last, now.mono));
+        }
+        behind.saturating_mul(unit.in_nanos())
+    }
+
     pub(crate) fn take_notice(&mut self) -> Option<ClockNotice> {
         self.notice.take()
     }
+}
+
+/// How far the wall clock is ahead of the monotonic one, in nanoseconds.
+const fn wall_offset(now: Now) -> i64 {
+    now.epoch.0.saturating_sub(now.mono.0)
 }
 
 impl Consensus {

@@ -66,6 +66,7 @@ fn drain_counted(
         *count += 1;
         leader.complete(ctx);
         ctx.fingerprints.begin_term(ctx.now.mono);
+        ctx.anchor_running_time();
     }
     if !leader.is_election_complete() || ctx.awaits_fingerprint() {
         return Ok(());
@@ -131,6 +132,7 @@ fn append_request(
             ctx.control.change(position, ModuleState::Active);
             ctx.control.toggle = Toggle::Neutral;
             ctx.state.sessions.on_pause_ended(ctx.now.mono);
+            ctx.anchor_running_time();
         }
         Request::Snapshot | Request::Shutdown => {
             ctx.control.change(position, ModuleState::Snapshot);

@@ -3,6 +3,7 @@
 //! events, metrics and the status page only show this result. docs/operating/monitoring.md has the
 //! rules.
 
+use cluster::clocks::ClockFault;
 use cluster::fingerprints::Wait;
 use consensus::ModuleState;
 use runtime::Nanos;
@@ -226,7 +227,12 @@ fn summarize(
     }
     let sound = progress.sound_member_count?;
     let state = if sound >= total { ClusterState::Sound } else { ClusterState::Degraded };
-    Some(Summary { state, text: format!("{sound} of {total} members sound") })
+    let clock = match ClockFault::from_code(consensus.clock_fault) {
+        Some(ClockFault::Wrong) => ", but the clock of this member is wrong",
+        Some(_) => ", but their clocks disagree",
+        None => "",
+    };
+    Some(Summary { state, text: format!("{sound} of {total} members sound{clock}") })
 }
 
 /// Why a running member that is not stalled is not ready; `None` if it is ready.

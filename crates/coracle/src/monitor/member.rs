@@ -164,6 +164,8 @@ impl<'a> MemberCounters<'a> {
             format: self.value_of_type(fingerprints::FORMAT.type_id),
             holds_output: count(fingerprints::HOLDS.type_id) > 0,
             fingerprint_wait: count(fingerprints::WAIT.type_id),
+            clock_fault: count(cluster::clocks::FAULT.type_id),
+            clock_error_ms: count(cluster::clocks::ERROR.type_id) / 1_000_000,
             join: self.join(),
             error_count: value(Gauge::Errors),
             services: self.services(commit_position),

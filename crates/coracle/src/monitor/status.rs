@@ -258,6 +258,12 @@ pub struct ConsensusStatus {
     /// The value of the metric `member_fingerprint_wait`: 0 unless they wait for long.
     #[serde(default)]
     pub fingerprint_wait: i64,
+    /// The value of the metric `member_clock_fault`: 0 unless the wall clocks disagree.
+    #[serde(default)]
+    pub clock_fault: i64,
+    /// By how much the wall clock of this member is then ahead, or behind if negative.
+    #[serde(default)]
+    pub clock_error_ms: i64,
     /// The last attempt to join the cluster from another member's snapshot; `None` if there was no
     /// attempt since the member started.
     pub join: Option<Join>,

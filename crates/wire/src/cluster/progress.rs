@@ -181,7 +181,8 @@ open_enum! {
     pub enum Rank {
         /// Nothing is known against the member.
         Fit = 0,
-        /// The member gave up its leadership within the last minute, and follows again.
+        /// The member gave up its leadership within the last minute, and follows again. Or its wall
+        /// clock is wrong.
         Recovered = 1,
         /// Its service or its recording is behind.
         Behind = 2,

@@ -7,7 +7,13 @@ use crate::message::messages;
 /// A report has the newest skipped positions, up to this number.
 pub const SKIPPED_MAX: usize = 100;
 /// The newest format of what members store and compute (docs/operating/upgrade.md).
-pub const FORMAT: u32 = 4;
+pub const FORMAT: u32 = 5;
+/// The first format with fingerprints. Later ones change nothing that a typed service stores.
+#[doc(hidden)]
+pub const FINGERPRINTS_FORMAT: u32 = 4;
+/// The first format in which idempotency keys age by running time.
+#[doc(hidden)]
+pub const RUNNING_TIME_FORMAT: u32 = 5;
 /// No rules have this bit. So a program without formats takes [`Signal::Format`] for a switch to
 /// rules that it lacks, and ends.
 const FORMAT_BIT: u32 = 1 << 31;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
+use coracle_wire::cluster::clock::ClockMessage;
 use coracle_wire::cluster::feed::FeedMessage;
 use coracle_wire::cluster::files::FileMessage;
 use coracle_wire::cluster::fingerprint::FingerprintMessage;
@@ -19,6 +20,11 @@ fn assert_fields(file: &str, decode: impl Fn(&[u8]) -> String) {
         let decoded = decode(&bytes);
         assert!(decoded.contains(fields), "{decoded}");
     }
+}
+
+#[test]
+fn the_messages_about_time_are_decoded_to_their_fields() {
+    assert_fields(include_str!("data/clock.txt"), |it| format!("{:?}", ClockMessage::decode(it)));
 }
 
 #[test]

@@ -159,6 +159,27 @@ impl Fixture {
         lock(&self.simulation.oracle).committed
     }
 
+    /// By how many milliseconds the time of the last event is ahead of a member's wall clock.
+    #[must_use]
+    pub fn log_time_lead(&self, member: usize) -> i64 {
+        let time = lock(&self.simulation.oracle).last().map_or(0, |it| it.time);
+        time - self.simulation.world.now(self.host(member)).epoch_millis()
+    }
+
+    /// The value of a member's counter [`cluster::clocks::FAULT`].
+    #[must_use]
+    pub fn clock_fault(&self, member: usize) -> Option<i64> {
+        self.simulation.read_counter(member, cluster::clocks::FAULT.type_id)
+    }
+
+    /// How many idempotency keys were executed, and how many of them again after they had expired.
+    #[must_use]
+    pub fn key_counts(&self) -> (usize, usize) {
+        let oracle = lock(&self.simulation.oracle);
+        let keys = || oracle.keyed.iter().flat_map(|it| it.values());
+        (keys().count(), keys().filter(|it| it.len() > 1).count())
+    }
+
     /// State of each member.
     #[must_use]
     pub fn members(&self) -> Vec<MemberState> {

@@ -531,6 +531,11 @@ impl ClusteredService for HashChainService {
         Ok(())
     }
 
+    fn accepts_callers(&self) -> bool {
+        let oracle = lock(&self.oracle);
+        oracle.keyed.is_some() && !oracle.has_old_format
+    }
+
     fn state_hash(&self) -> Option<u64> {
         let oracle = lock(&self.oracle);
         let differs = oracle.service_faults.other_states.contains(&self.member);

@@ -34,7 +34,7 @@ impl Deduplication {
         self.keys.caller.clear();
         self.forget_key();
         if self.keys.bytes > 0 {
-            (0..EXPIRED_MAX).try_for_each(|_| self.keys.expire_first(cluster.event().millis()));
+            (0..EXPIRED_MAX).try_for_each(|_| self.keys.expire_first(cluster.key_time()));
             cluster.set_counter(KEY_BYTES, self.keys.bytes);
         }
         let Some(envelope) = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode) else {
@@ -49,7 +49,7 @@ impl Deduplication {
             Admission::Ignore => return Admission::Ignore,
         };
         let sender = cluster.principal(session).unwrap_or_default();
-        match self.keys.admit(&envelope, sender, cluster.event().millis()) {
+        match self.keys.admit(&envelope, sender, cluster.key_time()) {
             Ok(None) => Admission::Execute { header, payload: envelope.payload },
             Ok(Some(earlier)) => Admission::Reply(self.answer(header, &earlier)),
             Err(refusal) => {
@@ -68,7 +68,7 @@ impl Deduplication {
     }
 
     /// Sets for how long answers to keys are kept, and in how many bytes; by default for an hour in
-    /// 256 MiB. Both must be equal on all members.
+    /// 256 MiB. Both must be equal on all members. Only the time in which the cluster runs counts.
     pub fn set_key_limits(&mut self, time: Duration, bytes: usize) {
         self.keys.limits = Some((time.as_millis().try_into().unwrap_or(i64::MAX), bytes));
     }

@@ -17,7 +17,8 @@ use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
     pub const COUNTERS;
-    /// The format in force: 3 until `coracle activate`. Exists if a service has a state hash.
+    /// The format in force: 3 or 4 until `coracle activate`. Exists if a service has a state hash
+    /// or idempotency keys.
     FORMAT = 953, "Cluster format" => "member_format";
     /// Why output waits for long: 1 the state of this member is not confirmed yet; on the leader
     /// also 2 too few services vote, 3 they disagree, 4 none is a witness. Otherwise 0.

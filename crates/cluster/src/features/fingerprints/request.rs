@@ -43,7 +43,7 @@ impl Request {
 pub enum Refusal {
     #[error("this member does not lead, or no longer: repeat the request on the leader's host")]
     NotLeader,
-    #[error("no service has a state hash, so a later format would change nothing")]
+    #[error("no service has a state hash or keys, so a later format would change nothing")]
     NoStateHash,
     #[error("member {0} is down, or runs Aeron or an earlier Coracle: start or upgrade it first")]
     Lacking(i32),

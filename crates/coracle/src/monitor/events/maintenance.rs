@@ -1,7 +1,8 @@
 //! Finds the cluster events that exist in Coracle but not in Aeron: purges, snapshots taken by a
 //! single follower, transfers of leadership, formats, and joins from a snapshot.
 
-use wire::cluster::rules::FORMAT;
+use cluster::clocks::ClockFault;
+use wire::cluster::rules::{FINGERPRINTS_FORMAT, FORMAT};
 use wire::cluster::snapshot_join::JoinPhase;
 
 use super::{Change, Level};
@@ -38,6 +39,12 @@ pub(super) fn find_changes(
         }
         changes.push((Level::Info, "PURGE", text));
     }
+    if current.clock_fault != previous.clock_fault {
+        changes.push(match ClockFault::from_code(current.clock_fault) {
+            Some(fault) => (Level::Warning, "CLOCK", fault.to_string()),
+            None => (Level::Info, "CLOCK", "no clock contradicts that of this host".to_string()),
+        });
+    }
     if current.transfer_count > previous.transfer_count {
         let text = format!(
             "this member handed over the leadership of term {}",
@@ -68,7 +75,10 @@ impl FormatReporter {
         }
         self.has_reported_earlier = is_earlier;
         let (level, remedy) = match is_earlier {
-            true => (Level::Warning, ": releases are not checked until `coracle activate`"),
+            true if format < FINGERPRINTS_FORMAT.into() => {
+                (Level::Warning, ": releases are not checked until `coracle activate`")
+            }
+            true => (Level::Warning, ": keys age during an outage until `coracle activate`"),
             false => (Level::Info, ""),
         };
         changes.push((level, "FORMAT", format!("format {format} is in force{remedy}")));

@@ -9,6 +9,7 @@
 
 mod backup;
 mod client_streams;
+mod clocks;
 mod corruption;
 mod elections;
 mod exactly_once;

@@ -1,0 +1,209 @@
+//! Connects the [`Agreement`] with the rest of the core: sets the log's clock by it, announces
+//! jumps in the log, and lets a leader with a wrong clock hand over.
+
+use wire::cluster::clock::{ClockReport, RunningTime, real_span};
+use wire::cluster::progress::Rank;
+use wire::time::{Nanos, Now};
+
+use super::agreement::{Agreement, ClockVerdict, REPORT_LIFETIME, Situation};
+use super::wall_offset;
+use crate::context::Context;
+use crate::fingerprints::Intent;
+use crate::interface::action::Outcome;
+use crate::interface::id::MemberId;
+use crate::membership::member::Member;
+use crate::state::control::ModuleState;
+use crate::{Consensus, Status};
+
+const REVIEW_INTERVAL: Nanos = Nanos::from_millis(200);
+/// A step of the wall clock by this many nanoseconds is reviewed and reported at once.
+const STEP_MIN: u64 = 10_000_000;
+/// The running time that services compute may be off by this many milliseconds.
+const DEVIATION_MS_MAX: u64 = 250;
+/// A verdict counts once it has lasted this long. After a pause, reports are outdated at first.
+const VERDICT_DELAY: Nanos = Nanos::from_secs(2);
+/// The time between a leader's attempts to hand over.
+const HAND_OVER_INTERVAL: Nanos = Nanos::from_secs(30);
+
+/// From where services compute the running time: a time of the log, and when it was current.
+#[derive(Clone, Copy, Debug, Default)]
+struct Anchor {
+    time_ms: i64,
+    at: Nanos,
+    is_slow: bool,
+}
+
+/// What this member knows of its own clock and those of the others.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ClockWatch {
+    agreement: Agreement,
+    /// The offset that the log's clock should have. A leader may have to announce it first.
+    target: Option<i64>,
+    verdict: ClockVerdict,
+    /// Since when the verdict has been of this kind.
+    verdict_since: Nanos,
+    /// The offset of the wall clock in the last report, and when the next is due.
+    reported: (i64, Nanos),
+    anchor: Anchor,
+    next_hand_over: Nanos,
+}
+
+impl ClockWatch {
+    /// Whether this member lets others stand first in an election.
+    pub(crate) const fn is_wrong(&self) -> bool {
+        matches!(self.verdict, ClockVerdict::Wrong(_))
+    }
+}
+
+impl Context {
+    /// As the leader: has appended an entry at which services begin to count running time anew,
+    /// from the time of the last event.
+    pub(crate) fn anchor_running_time(&mut self) {
+        let time_ms = self.in_millis(self.log.time);
+        let age = self.in_millis(self.log_time()).saturating_sub(time_ms);
+        let at = Nanos(self.mono().0.saturating_sub(age.saturating_mul(1_000_000)));
+        self.clocks.anchor = Anchor { time_ms, at, is_slow: false };
+    }
+
+    const fn in_millis(&self, time: i64) -> i64 {
+        time / (1_000_000 / self.config.time_unit.in_nanos())
+    }
+
+    fn review_clocks(&mut self) {
+        let (now, clocks) = (self.mono(), &self.clocks);
+        let is_silent = |member: &&Member| {
+            let reported = clocks.agreement.reported_at(member.id);
+            let is_without_report = |at| reported.is_none_or(|it| it + REPORT_LIFETIME < at);
+            let heard = member.last_report_at.filter(|at| now < *at + REPORT_LIFETIME);
+            member.id != self.id() && heard.is_some_and(is_without_report)
+        };
+        let log_time = self.log.time.saturating_mul(self.config.time_unit.in_nanos());
+        let situation = Situation {
+            now,
+            own_offset: wall_offset(self.now),
+            log_offset: log_time.saturating_sub(now.0),
+            quorum: self.config.quorum(),
+            silent_count: self.members.iter().filter(is_silent).count(),
+        };
+        let clocks = &mut self.clocks;
+        let (target, verdict) = clocks.agreement.review(situation);
+        if core::mem::discriminant(&verdict) != core::mem::discriminant(&clocks.verdict) {
+            clocks.verdict_since = now;
+        }
+        (clocks.target, clocks.verdict) = (Some(target), verdict);
+    }
+}
+
+impl Consensus {
+    /// Returns the report for the other members, if it is due or `is_wanted`. The agent sets the
+    /// cluster id.
+    #[doc(hidden)]
+    pub fn poll_clock_report(&mut self, now: Now, is_wanted: bool) -> Option<ClockReport> {
+        let ((last, due), offset) = (self.ctx.clocks.reported, wall_offset(now));
+        if !is_wanted && now.mono < due && last.abs_diff(offset) < STEP_MIN {
+            return None;
+        }
+        self.ctx.now = now;
+        self.ctx.clocks.reported = (offset, now.mono + REVIEW_INTERVAL);
+        self.review_clocks();
+        self.hand_over_if_clock_is_wrong();
+        Some(ClockReport {
+            wall_ns: now.epoch.0,
+            member_id: self.ctx.id().0,
+            cluster_id: -1,
+            is_right: self.ctx.clocks.agreement.confirms(offset),
+        })
+    }
+
+    /// As the leader: sets the log's clock, and calls `append` first if services have to learn of
+    /// that. Until the entry is in the log, the time of the log follows the monotonic clock.
+    #[doc(hidden)]
+    pub fn announce_time(&mut self, now: Now, append: impl FnOnce(RunningTime) -> Outcome) -> bool {
+        if !self.announces_time() {
+            return false;
+        }
+        let ctx = &mut self.ctx;
+        ctx.now = now;
+        let (mut clock, unit, last) = (ctx.log.clock, ctx.config.time_unit, ctx.log.time);
+        clock.offset = ctx.clocks.target;
+        clock.update_pace(now, unit, last);
+        let (anchor, time_ms) = (ctx.clocks.anchor, ctx.in_millis(clock.time(now, unit, last)));
+        let elapsed_ms = (now.mono - anchor.at).as_millis();
+        let computed = real_span(time_ms.saturating_sub(anchor.time_ms), anchor.is_slow);
+        if computed.abs_diff(elapsed_ms) <= DEVIATION_MS_MAX {
+            ctx.log.clock = clock;
+            return false;
+        }
+        let may_append = ctx.control.state == ModuleState::Active
+            && ctx.control.termination.is_none()
+            && ctx.intent() == Intent::Serve
+            && !ctx.fingerprints.lacks_first_marker()
+            && !self.transfers.blocks_events()
+            && ctx.out.is_consensus_persisted();
+        let is_slow = clock.slowdown_start.is_some();
+        let outcome = may_append.then(|| append(RunningTime { time_ms, elapsed_ms, is_slow }));
+        let Some(Outcome::Appended(position)) = outcome else { return false };
+        ctx.log.on_append(position, last);
+        (ctx.log.clock, ctx.clocks.anchor) = (clock, Anchor { time_ms, at: now.mono, is_slow });
+        true
+    }
+
+    pub(crate) fn on_clock_report(&mut self, report: &ClockReport, now: Now) {
+        let (ctx, from) = (&mut self.ctx, MemberId(report.member_id));
+        if from == ctx.id() || !ctx.members.contains(from) {
+            ctx.counters.refused += 1;
+            return;
+        }
+        ctx.now = now;
+        let offset = report.wall_ns.saturating_sub(now.mono.0);
+        ctx.clocks.agreement.on_report(from, offset, report.is_right, now.mono);
+        self.review_clocks();
+    }
+
+    fn announces_time(&self) -> bool {
+        self.leads() && self.ctx.fingerprints.has_running_time()
+    }
+
+    fn review_clocks(&mut self) {
+        self.ctx.review_clocks();
+        // Services do not count the time of a suspension, so its jumps need no entry.
+        if !self.announces_time() || self.ctx.control.state == ModuleState::Suspended {
+            self.ctx.log.clock.offset = self.ctx.clocks.target;
+        }
+    }
+
+    fn hand_over_if_clock_is_wrong(&mut self) {
+        let (ctx, now) = (&self.ctx, self.ctx.mono());
+        let is_wrong = matches!(self.status().clock_verdict(), ClockVerdict::Wrong(_));
+        if !is_wrong || !self.leads() || now < ctx.clocks.next_hand_over {
+            return;
+        }
+        let is_better = |id: &MemberId| {
+            ctx.clocks.agreement.is_right(*id, now) && ctx.rank_of(*id) == Rank::Fit
+        };
+        let successor = ctx.members.others().find(is_better);
+        let is_free = ctx.config.appointed_leader.is_none()
+            && ctx.control.state == ModuleState::Active
+            && !self.status().is_transferring();
+        if successor.is_some() && is_free {
+            self.ctx.clocks.next_hand_over = now + HAND_OVER_INTERVAL;
+            self.transfer_leadership(successor, self.ctx.now);
+        }
+    }
+}
+
+impl Status<'_> {
+    /// What the clocks of the other members say about that of this one. A fault counts once it has
+    /// lasted for two seconds.
+    #[must_use]
+    pub fn clock_verdict(self) -> ClockVerdict {
+        let ctx = &self.0.ctx;
+        let has_lasted = ctx.clocks.verdict_since + VERDICT_DELAY <= ctx.mono();
+        match ctx.clocks.verdict {
+            ClockVerdict::Wrong(_) | ClockVerdict::Disputed(_) if !has_lasted => {
+                ClockVerdict::Unknown
+            }
+            verdict => verdict,
+        }
+    }
+}
