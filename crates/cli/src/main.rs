@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use coracle::cluster::fingerprints::Request;
-use coracle::consensus::Toggle;
+use coracle::cluster::control::Request;
+use coracle::cluster::fingerprints::Request::{Activate, Confirm};
 
 /// Messaging, archive and clusters, compatible with Aeron.
 #[derive(Parser)]
@@ -136,8 +136,8 @@ fn main() -> ExitCode {
         Command::Rules(arguments) => control::rules::run(&arguments),
         Command::Limits(arguments) => control::limits::run(&arguments),
         Command::Skip(arguments) => control::skip::run(&arguments),
-        Command::Activate(arguments) => control::activate::run(&arguments, Request::Activate),
-        Command::Confirm(arguments) => control::activate::run(&arguments, Request::Confirm),
+        Command::Activate(arguments) => control::run(&arguments, Request::Fingerprints(Activate)),
+        Command::Confirm(arguments) => control::run(&arguments, Request::Fingerprints(Confirm)),
         Command::TransferLeadership(arguments) => {
             terminal::output::Report::print(false, |report| {
                 control::cluster_commands::transfer::run(&arguments, report)
@@ -153,10 +153,10 @@ fn main() -> ExitCode {
         Command::Feed(arguments) => inspect::feed::run(arguments),
         Command::Describe(arguments) => inspect::describe::run(&arguments),
         Command::Snapshot(arguments) => control::snapshot(&arguments),
-        Command::Suspend(arguments) => control::run(&arguments, Toggle::Suspend),
-        Command::Resume(arguments) => control::run(&arguments, Toggle::Resume),
-        Command::Shutdown(arguments) => control::run(&arguments, Toggle::Shutdown),
-        Command::Abort(arguments) => control::run(&arguments, Toggle::Abort),
+        Command::Suspend(arguments) => control::run(&arguments, Request::Suspend),
+        Command::Resume(arguments) => control::run(&arguments, Request::Resume),
+        Command::Shutdown(arguments) => control::run(&arguments, Request::Shutdown),
+        Command::Abort(arguments) => control::run(&arguments, Request::Abort),
         Command::KeepLog(arguments) => repair::keep_log::run(&arguments),
         Command::Cluster(arguments) => control::cluster_commands::run(&arguments),
         Command::Recordings(arguments) => repair::recordings::run(&arguments),

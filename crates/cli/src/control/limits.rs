@@ -1,13 +1,10 @@
 //! `coracle limits`: shows and changes the limits of a typed service.
 
-use coracle::cluster::rules::{LIMIT_CONTROL, LIMITS, LimitError, limits_overview, parse_limit};
-use coracle::wire::cluster::operator::Command;
+use coracle::cluster::control::Request;
+use coracle::cluster::rules::parse_limit;
 use coracle::wire::cluster::rules::Limit;
 
-use super::execute_remotely;
-use super::rules::TypedMember;
 use crate::Failure;
-use crate::terminal::output;
 
 #[derive(clap::Args)]
 #[group(skip)]
@@ -21,18 +18,6 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(Arguments { request, set }: &Arguments) -> Result<(), Failure> {
-    let wanted = set.map(|(limit, value)| limit.pack(value));
-    let (command, argument) = Command::of_limits(wanted.unwrap_or(0));
-    if let Some(text) = execute_remotely(request, command, Some(argument))? {
-        return output::print(format_args!("{text}\n"));
-    }
-    let member = TypedMember::open(request)?;
-    let values = || member.values(LIMITS);
-    if values().is_empty() {
-        return Err("this member has no limits in its log: upgrade it".into());
-    }
-    if let Some(wanted) = wanted {
-        member.ask(LIMIT_CONTROL, wanted, LimitError::result_of)??;
-    }
-    output::print(format_args!("{}\n", limits_overview(values())))
+    let change = set.map(|(limit, value)| Request::SetLimit(limit.pack(value)));
+    super::run(request, change.unwrap_or(Request::Limits))
 }

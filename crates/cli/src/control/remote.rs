@@ -22,18 +22,6 @@ pub(crate) struct RemoteFlags {
     base_port: Option<u16>,
 }
 
-/// The leader has not begun a request.
-#[derive(Debug)]
-pub(crate) struct Refused(pub(crate) String);
-
-impl std::fmt::Display for Refused {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refused {}
-
 impl RemoteFlags {
     /// `None` if the command is for this host.
     pub(crate) fn connect(

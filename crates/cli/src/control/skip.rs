@@ -45,14 +45,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     skipped = if *undo { &skipped - &named } else { &skipped | &named };
     let text: String = skipped.iter().map(|it| format!("{it}\n")).collect();
-    store(directory, &text).map_err(|error| format!("{}: {error}", directory.display()))?;
+    let path = directory.display();
+    store(directory, &text).map_err(|error| format!("{path}: {error}"))?;
+    File::open(directory).and_then(|it| it.sync_all()).map_err(|error| {
+        format!("the outcome is unknown: {path} is changed, but may not be durable: {error}")
+    })?;
     let action = match (values.join(", "), undo) {
         (paths, true) if paths.is_empty() => "executes the event".to_string(),
         (paths, false) if paths.is_empty() => "skips the event".to_string(),
         (paths, true) => format!("keeps {paths} of the snapshot"),
         (paths, false) => format!("may give up {paths} of the snapshot"),
     };
-    output::print(format_args!("from its next start, this member {action} at {position}\n"))
+    let text = format!("from its next start, this member {action} at {position}");
+    super::after_change(output::print(format_args!("{text}\n")))
 }
 
 /// Checks that one of the member's errors has asked for this command.
@@ -81,6 +86,5 @@ fn store(directory: &Path, text: &str) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(0o644))?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(temporary, path)?;
-    File::open(directory)?.sync_all()
+    fs::rename(temporary, path)
 }

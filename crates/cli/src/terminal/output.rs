@@ -59,11 +59,13 @@ pub(crate) struct Report<'a> {
     is_json: bool,
     /// Number of items in the list so far.
     item_count: usize,
+    /// Whether the command has dealt with any failure to print.
+    is_flushed: bool,
 }
 
 impl<'a> Report<'a> {
     pub(crate) fn new(target: &'a mut dyn io::Write, is_json: bool) -> Self {
-        Self { target, is_json, item_count: 0 }
+        Self { target, is_json, item_count: 0, is_flushed: false }
     }
 
     /// Runs a command whose report goes to standard output. If the command fails, what it has
@@ -73,9 +75,16 @@ impl<'a> Report<'a> {
         command: impl FnOnce(&mut Report<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut output = io::BufWriter::new(io::stdout().lock());
-        let result = command(&mut Report::new(&mut output, is_json));
-        let flushed = output.flush().map_err(failure);
+        let mut report = Report::new(&mut output, is_json);
+        let result = command(&mut report);
+        let flushed = if report.is_flushed { Ok(()) } else { output.flush().map_err(failure) };
         result.and(flushed)
+    }
+
+    /// Like [`Self::write`], for a command that decides by itself what a failure to print means.
+    pub(crate) fn write_last(&mut self, json: &Value, text: &str) -> Result<(), Failure> {
+        self.is_flushed = true;
+        self.write(json, text).and_then(|()| self.target.flush().map_err(failure))
     }
 
     /// Writes a whole result. `json` is an object.

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout)]
 
+mod control;
 mod members;
 mod releases;
 mod service;
@@ -25,15 +26,27 @@ static IS_OVER: AtomicBool = AtomicBool::new(false);
 static GAP_MS: AtomicU64 = AtomicU64::new(0);
 static ANSWERED: AtomicU64 = AtomicU64::new(0);
 
+macro_rules! tests {
+    ($($test:path),+) => { &[$((stringify!($test), $test)),+] };
+}
+
+const TESTS: &[(&str, fn())] = tests![
+    upgrade_under_load,
+    releases::run,
+    control::no_command_succeeds_on_a_leader_that_is_cut_off,
+    control::a_suspended_cluster_takes_in_a_new_disk,
+    control::a_remote_check_covers_each_member_that_it_names
+];
+
 fn main() -> ExitCode {
     if let Ok(program) = std::env::var(service::PROGRAM) {
         return service::run(&program);
     }
-    if std::env::args().skip(1).any(|it| !it.starts_with('-') || it == "--list") {
+    if std::env::args().any(|it| it == "--list") {
         return ExitCode::SUCCESS;
     }
-    upgrade_under_load();
-    releases::run();
+    let filter = std::env::args().skip(1).find(|it| !it.starts_with('-')).unwrap_or_default();
+    TESTS.iter().filter(|it| it.0.contains(&filter)).for_each(|it| it.1());
     ExitCode::SUCCESS
 }
 

@@ -29,13 +29,18 @@ pub(crate) fn until(mut condition: impl FnMut() -> bool) {
 
 impl Members {
     pub(crate) fn new() -> Self {
+        Self::with_options("")
+    }
+
+    /// `more` ends each member's configuration file.
+    pub(crate) fn with_options(more: &str) -> Self {
         let directory = std::env::temp_dir().join(format!("coracle-typed-{}", std::process::id()));
         fs::create_dir(&directory).unwrap();
         for id in 0..3 {
             let hosts: Vec<_> = HOSTS.split(',').collect();
             let options = format!(
                 "directory = 'node{id}'\nmember_id = {id}\nhosts = {hosts:?}\n\
-                 base_port = {BASE_PORT}\nkey_file = 'keys/member-{id}.key'"
+                 base_port = {BASE_PORT}\nkey_file = 'keys/member-{id}.key'\n{more}"
             );
             fs::write(directory.join(format!("{id}.toml")), options).unwrap();
         }
@@ -67,6 +72,24 @@ impl Members {
 
     pub(crate) fn remotely(&self, line: &str) -> Result<String, String> {
         self.tool(&format!("{line} --key-file keys/op.key --base-port {BASE_PORT} {HOSTS}"))
+    }
+
+    pub(crate) fn consensus_endpoint(id: usize) -> String {
+        format!("127.0.0.1:{}", usize::from(BASE_PORT) + 100 * id + 3)
+    }
+
+    pub(crate) fn leader(&self) -> usize {
+        let mut leader = None;
+        until(|| {
+            leader = (0..3).find(|id| self.tool(&format!("cluster is-leader node{id}")).is_ok());
+            leader.is_some()
+        });
+        leader.unwrap()
+    }
+
+    pub(crate) fn signal(&self, id: usize, name: &str) {
+        let line = format!("kill -{name} {}", self.processes[id].as_ref().unwrap().id());
+        assert!(Command::new("sh").args(["-c", &line]).status().unwrap().success());
     }
 
     pub(crate) fn stop(&mut self, id: usize) {

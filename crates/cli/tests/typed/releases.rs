@@ -20,13 +20,7 @@ pub(crate) fn run() {
 
 /// Runs a command for the member that leads.
 fn on_leader(members: &Members, command: &str, options: &str) -> Result<String, String> {
-    let (is_leader, mut leader) =
-        (|id: &_| members.tool(&format!("cluster is-leader node{id}")).is_ok(), None);
-    until(|| {
-        leader = (0..3).find(is_leader);
-        leader.is_some()
-    });
-    members.tool(format!("{command} node{} {options}", leader.unwrap()).trim_end())
+    members.tool(format!("{command} node{} {options}", members.leader()).trim_end())
 }
 
 /// Sends 20 commands with new keys, and returns how many are executed.

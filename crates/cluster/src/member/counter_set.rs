@@ -25,8 +25,21 @@ impl CounterSet {
 
     /// The rest of the key, or 0, and the value of each counter of a type.
     pub(crate) fn values(&self, row: &CounterRow) -> impl Iterator<Item = (i32, i64)> {
-        let all = self.counters.iter().filter(|(id, _)| id.0 == row.type_id);
+        self.values_of_type(row.type_id)
+    }
+
+    pub(crate) fn values_of_type(
+        &self,
+        type_id: CounterTypeId,
+    ) -> impl Iterator<Item = (i32, i64)> {
+        let all = self.counters.iter().filter(move |(id, _)| id.0 == type_id);
         all.map(|(id, counter)| (id.1.unwrap_or(0), counter.get()))
+    }
+
+    /// Sets a counter if it exists and has the value `old`. Returns whether it has.
+    pub(crate) fn replace(&mut self, type_id: CounterTypeId, old: i64, new: i64) -> bool {
+        let counter = self.counters.iter_mut().find(|it| it.0.0 == type_id && it.1.get() == old);
+        counter.map(|it| it.1.set(new)).is_some()
     }
 
     pub(crate) fn set(&mut self, row: &CounterRow, value: i64) {

@@ -437,7 +437,7 @@ impl Leader {
     fn should_admit_newcomer(&self, ctx: &Context) -> bool {
         self.is_election_complete()
             && self.completed_at + ctx.wait(Wait::Heartbeat) <= ctx.mono()
-            && ctx.control.state == ModuleState::Active
+            && ctx.control.is_settled()
             && ctx.can_admit_newcomer()
     }
 

@@ -86,6 +86,23 @@ impl<'a> Status<'a> {
         self.0.ctx.control.state
     }
 
+    /// The state of the module at the commit position. That of a leader changes when it appends an
+    /// action, which an election may undo.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn committed_module_state(self) -> ModuleState {
+        self.0.ctx.control.committed_state()
+    }
+
+    /// While this member terminates: the number of members that are known to end, including itself.
+    /// Followers tell only the leader that has requested the termination.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ending_member_count(self) -> Option<usize> {
+        let ctx = &self.0.ctx;
+        ctx.control.termination.map(|_| 1 + ctx.members.iter().filter(|it| it.terminated).count())
+    }
+
     /// The control toggle (counter type 202), as the agent has to publish it.
     #[must_use]
     pub fn toggle(self) -> Toggle {

@@ -152,6 +152,19 @@ impl Control {
         }
     }
 
+    /// The state without the actions that may still be rolled back.
+    pub(crate) fn committed_state(&self) -> ModuleState {
+        self.uncommitted.front().map_or(self.state, |&(_, state)| state)
+    }
+
+    /// Whether an election now would leave no request of an operator in doubt.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_running()
+            && self.request.is_none()
+            && self.termination.is_none()
+            && self.uncommitted.is_empty()
+    }
+
     /// Called when this member closes its log. If this member has appended uncommitted actions as
     /// the leader, restores the state before the oldest of them, and returns true.
     pub(crate) fn roll_back(&mut self) -> bool {

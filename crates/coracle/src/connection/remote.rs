@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cluster::control::{Doubt, Failure};
 use cluster_client::operator::OperatorClient;
 use runtime::identity::Role;
 use runtime::{Nanos, Ports};
@@ -101,32 +102,44 @@ impl RemoteCluster {
         self.driver.refusals()
     }
 
-    /// Has the leader execute a command. A command that may have begun is never sent again.
+    /// Has the leader execute a command. A command that may have begun is never sent again. The
+    /// text of an error says if the outcome is unknown.
     pub fn execute(
         &mut self,
         command: Command,
         member_id: Option<i32>,
         timeout: Nanos,
     ) -> Result<Response, ConnectionError> {
-        let (deadline, seconds) = (os::clock::now_mono() + timeout, timeout.as_millis() / 1000);
+        let deadline = os::clock::now_mono() + timeout;
         loop {
             let leader = self.find_leader(deadline)?;
             let sent = self.operator.send(leader, command, member_id.unwrap_or(-1));
-            let Some(id) = sent.map_err(failed)? else { continue };
-            while !self.responses.contains_key(&id) {
-                if !self.operator.is_connected(leader) {
-                    return Err(failed("the leader is gone, and may have executed the request"));
-                } else if self.step()? >= deadline {
-                    return Err(failed(format!(
-                        "the request is not done after {seconds} s, but the leader may still \
-                         execute it"
-                    )));
+            if let Some(id) = sent.map_err(failed)? {
+                let response = self.await_response(leader, id, (deadline, timeout));
+                let response = response.map_err(|doubt| failed(Failure::Unknown(doubt)))?;
+                if response.outcome != Outcome::NotLeader {
+                    return Ok(response);
                 }
             }
-            if let Some(it) =
-                self.responses.remove(&id).filter(|it| it.outcome != Outcome::NotLeader)
-            {
-                return Ok(it);
+            if os::clock::now_mono() >= deadline {
+                return Err(failed("no leader has taken the request in time, so it is not done"));
+            }
+        }
+    }
+
+    fn await_response(
+        &mut self,
+        leader: usize,
+        id: i64,
+        (deadline, timeout): (Nanos, Nanos),
+    ) -> Result<Response, Doubt> {
+        loop {
+            let now = self.step().map_err(|_| Doubt::Disconnected)?;
+            match self.responses.remove(&id) {
+                Some(response) => return Ok(response),
+                None if !self.operator.is_connected(leader) => return Err(Doubt::Disconnected),
+                None if now >= deadline => return Err(Doubt::Timeout(timeout)),
+                None => {}
             }
         }
     }

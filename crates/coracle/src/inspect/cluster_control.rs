@@ -1,10 +1,12 @@
 //! [`ClusterControl`]: reads the counters of a member, and sends an operator's requests to it.
 
+mod execution;
 mod follower_snapshot;
 mod transfer;
 
 use std::path::{Path, PathBuf};
 
+use cluster::control::Failure;
 use cluster::counters::Gauge;
 use consensus::Toggle;
 use memory::counters::{CounterReader, CounterRecord};
@@ -12,6 +14,7 @@ use runtime::Now;
 use wire::cluster::Role;
 use wire::counters::CounterTypeId;
 
+pub use execution::RequestError;
 pub use follower_snapshot::FollowerSnapshotError;
 pub use transfer::TransferRequestError;
 
@@ -40,7 +43,8 @@ pub enum ControlError {
     )]
     NotLeader(String),
     /// The leader is executing another request, or its state does not allow this one. The string is
-    /// the value of the leader's control toggle, as [`toggle_name`] formats it.
+    /// the value of the leader's control toggle, as [`toggle_name`] formats it. It is empty if the
+    /// toggle does not show the other request.
     #[error("{}", describe_busy(.0))]
     Busy(String),
 }
@@ -53,6 +57,7 @@ fn describe_busy(toggle: &str) -> String {
     match toggle {
         "neutral" => "the cluster is not suspended".to_string(),
         "suspend" => "the cluster is suspended: resume it first".to_string(),
+        "" => Failure::Busy.to_string(),
         _ => format!(
             "the leader is busy with another request: its control toggle is {toggle}; try again \
              later"
@@ -137,13 +142,14 @@ impl ClusterControl {
         records
     }
 
-    /// Sends a request to this member. The member must be the leader, and must not be executing
-    /// another request.
+    /// Sends a request to this member, and does not wait. The member must be the leader, and must
+    /// not be executing another request. Only [`ClusterControl::execute`] tells whether it is
+    /// committed.
     ///
     /// A suspended cluster accepts only [`Toggle::Resume`], and a running cluster accepts all the
-    /// other requests. To see whether the request is done, read [`Gauge::ControlToggle`] with
-    /// [`ClusterControl::value`]: the leader sets the toggle to [`Toggle::Neutral`] once the
-    /// request is done. There are two exceptions. After [`Toggle::Suspend`] the toggle keeps that
+    /// other requests. To follow the leader, read [`Gauge::ControlToggle`] with
+    /// [`ClusterControl::value`]: the leader sets the toggle to [`Toggle::Neutral`] once it
+    /// has acted. There are two exceptions. After [`Toggle::Suspend`] the toggle keeps that
     /// value until the cluster is resumed. [`Toggle::Shutdown`] and [`Toggle::Abort`] end all
     /// members, and the leader ends without resetting the toggle.
     ///

@@ -1,6 +1,7 @@
 //! Commands that read the counters of a running member, or send it requests.
 
 use coracle::client::{Config, CounterTypeId, FragmentAssembler, OfferError};
+use coracle::cluster::control::Request;
 use coracle::cluster::counters::Gauge;
 use coracle::cluster_control::{ClusterControl, ControlError, role_name, toggle_name};
 use coracle::consensus::{ElectionState, Toggle};
@@ -9,6 +10,7 @@ use coracle::os;
 use coracle::runtime::utc::utc;
 use coracle::runtime::{Nanos, Now};
 use coracle::wire::cluster::Role;
+use coracle::wire::cluster::operator::Outcome;
 use coracle::wire::cluster::service::{
     ClusterMember, ClusterMembersExtendedResponse, ClusterMembersQuery, ToService,
 };
@@ -18,6 +20,7 @@ use coracle::wire::position::StreamId;
 use coracle::{Client, Wait as _};
 use serde_json::{Value, json};
 
+use crate::control::Answer;
 use crate::inspect::describe;
 use crate::inspect::member::{Member, MemberSelector};
 use crate::terminal::output::{NegativeResult, Report, printable};
@@ -125,20 +128,29 @@ pub(super) fn control(
     request: Toggle,
     report: &mut Report<'_>,
 ) -> Result<(), Failure> {
-    let result = control::execute(arguments, request);
-    let is_refused = result.as_ref().is_err_and(|failure| {
-        let error = failure.downcast_ref::<ControlError>();
-        matches!(error, Some(ControlError::NotLeader(_) | ControlError::Busy(_)))
-            || failure.is::<control::remote::Refused>()
-    });
-    let text = match result {
-        Ok(text) => text,
-        Err(failure) if is_refused => failure.to_string(),
-        Err(failure) => return Err(failure),
-    };
     let name = toggle_name(request as i64);
-    report.write(&json!({"request": name, "is_done": !is_refused, "text": text}), &text)?;
-    if is_refused { Err(NegativeResult.into()) } else { Ok(()) }
+    let request = Request::of_toggle(request).ok_or("this is no request")?;
+    let Answer { outcome, text, .. } = arguments.execute(request)?;
+    if !matches!(outcome, Outcome::Done | Outcome::NotLeader | Outcome::Refused) {
+        return Err(text.into());
+    }
+    let json = json!({"request": name, "is_done": outcome == Outcome::Done, "text": text});
+    report_change(report, &json, &text, outcome)
+}
+
+/// Prints the result of a request, and lets the exit code depend on its outcome alone.
+pub(super) fn report_change(
+    report: &mut Report<'_>,
+    json: &Value,
+    text: &str,
+    outcome: Outcome,
+) -> Result<(), Failure> {
+    let printed = report.write_last(json, text);
+    if outcome == Outcome::Done {
+        control::after_change(printed)
+    } else {
+        Err(NegativeResult.into())
+    }
 }
 
 /// Connects to the driver of a running member.

@@ -1,16 +1,19 @@
 //! `coracle cluster transfer-leadership`: asks the leader to hand over to a follower.
 
-use coracle::cluster_control::{ClusterControl, TransferRequestError};
+use coracle::cluster::control::{Request, UNKNOWN};
+use coracle::consensus::MemberId;
 use coracle::runtime::Nanos;
-use coracle::wire::cluster::operator::{Command, Outcome};
+use coracle::wire::cluster::operator::Outcome;
 use serde_json::json;
 
+use super::live::report_change;
 use crate::Failure;
 use crate::control::remote::RemoteFlags;
+use crate::control::{Answer, execute};
 use crate::inspect::member::MemberSelector;
-use crate::terminal::output::{NegativeResult, Report};
+use crate::terminal::output::Report;
 
-/// How long to wait for a leader on another host, and for its result.
+/// How long to wait for a leader on another host, and for the result.
 const TIMEOUT: Nanos = Nanos::from_secs(30);
 
 #[derive(clap::Args)]
@@ -27,37 +30,20 @@ pub(crate) struct Arguments {
 /// Prints the new leader, or why there is none.
 ///
 /// # Errors
-/// [`NegativeResult`] if the member has refused or abandoned the transfer.
+/// A negative result if the member has refused or abandoned the transfer.
 pub(crate) fn run(arguments: &Arguments, report: &mut Report<'_>) -> Result<(), Failure> {
-    let (leader, text) = match arguments.remote.connect(&arguments.member.path)? {
-        Some(mut cluster) => {
-            let response = cluster.execute(Command::TransferLeadership, arguments.to, TIMEOUT)?;
-            (
-                (response.outcome == Outcome::Done).then_some(response.leader_member_id),
-                response.text,
-            )
-        }
-        None => transfer_here(arguments)?,
-    };
+    let Arguments { member, remote, to } = arguments;
+    let request = Request::Transfer(to.map(MemberId));
+    let Answer { outcome, text, leader } = execute(member, remote, request, TIMEOUT)?;
+    if outcome == UNKNOWN {
+        return Err(text.into());
+    }
+    let is_done = outcome == Outcome::Done;
     let json = json!({
         "request": "transfer leadership",
-        "is_done": leader.is_some(),
-        "leader_member_id": leader,
+        "is_done": is_done,
+        "leader_member_id": is_done.then_some(leader),
         "text": text,
     });
-    report.write(&json, &text)?;
-    leader.map(drop).ok_or_else(|| NegativeResult.into())
-}
-
-fn transfer_here(arguments: &Arguments) -> Result<(Option<i32>, String), Failure> {
-    let member = arguments.member.find()?;
-    let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
-    Ok(match control.transfer_leadership(arguments.to) {
-        Ok(leader) => (Some(leader), format!("member {leader} leads the cluster")),
-        Err(TransferRequestError::Control(error)) => return Err(error.into()),
-        Err(error) => {
-            let successor = arguments.to.map(|id| format!(" to member {id}")).unwrap_or_default();
-            (None, format!("leadership is not transferred{successor}: {error}"))
-        }
-    })
+    report_change(report, &json, &text, outcome)
 }

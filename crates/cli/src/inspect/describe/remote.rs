@@ -9,13 +9,14 @@ use serde_json::json;
 use super::{Arguments, WAIT_INTERVAL, counters, encryption, health, leadership};
 use crate::Failure;
 use crate::control::remote::statuses;
+use crate::inspect::place::check_member;
 use crate::terminal::output::{self, printable};
 
-/// The exit code follows the leader's state.
+/// A check passes if it passes for each member that is named.
 pub(super) fn run(arguments: &Arguments, mut cluster: RemoteCluster) -> Result<(), Failure> {
     let deadline = os::clock::now_mono() + Nanos::from_secs(arguments.wait.unwrap_or(0).into());
     let mut members = statuses(&mut cluster)?;
-    while !leader(&members).is_some_and(|it| it.is_ready) && os::clock::now_mono() < deadline {
+    while problem(cluster.endpoints(), &members).is_some() && os::clock::now_mono() < deadline {
         cluster.wait(WAIT_INTERVAL)?;
         members = statuses(&mut cluster)?;
     }
@@ -29,16 +30,24 @@ pub(super) fn run(arguments: &Arguments, mut cluster: RemoteCluster) -> Result<(
         all.map(|(at, it)| description(at, it)).collect::<Vec<_>>().join("\n")
     };
     let printed = output::print(format_args!("{text}"));
-    match &leader(&members).ok_or("not ready: no member answers as the leader")?.problem {
-        Some(problem) if arguments.check || arguments.wait.is_some() => {
-            Err(format!("not ready: {}", printable(problem)).into())
+    let leads = |it: &Status| it.consensus().is_some_and(|it| it.is_leader);
+    let is_in_service = |it: &Result<_, _>| it.as_ref().is_ok_and(|it| check_member(it).is_ok());
+    let has_leader = members.iter().flatten().any(leads) || members.iter().all(is_in_service);
+    match problem(cluster.endpoints(), &members) {
+        Some(problem) if arguments.check || arguments.wait.is_some() || !has_leader => {
+            Err(format!("not ready: {}", printable(&problem)).into())
         }
         _ => printed,
     }
 }
 
-fn leader(members: &[Result<Status, String>]) -> Option<&Status> {
-    members.iter().flatten().find(|it| it.consensus().is_some_and(|it| it.is_leader))
+/// Why each member that is not ready is not; `None` if all are.
+fn problem(endpoints: &[String], members: &[Result<Status, String>]) -> Option<String> {
+    let problems = endpoints.iter().zip(members).filter_map(|(at, status)| {
+        let cause = status.as_ref().map_or_else(Some, |it| it.problem.as_ref())?;
+        Some(format!("the member at {at}: {cause}"))
+    });
+    Some(problems.collect::<Vec<_>>().join("; ")).filter(|it| !it.is_empty())
 }
 
 fn description(endpoint: &str, status: &Result<Status, String>) -> String {

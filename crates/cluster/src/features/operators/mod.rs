@@ -1,9 +1,12 @@
-//! Serves operators on other hosts (docs/operating/remote.md), if the member has a key.
+//! Shows operators what has become of their requests. Serves those on other hosts
+//! (docs/operating/remote.md), if the member has a key.
 
+pub mod control;
 mod desk;
 mod execution;
 
 use client::{CorrelationId, ExclusivePublication, OfferError, Resource, Subscription};
+use consensus::ModuleState;
 use runtime::identity::Role;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::operator::{Command, OperatorRequest, OperatorResponse, Outcome, STREAM};
@@ -18,7 +21,8 @@ use crate::features::rules::setting_text;
 use crate::features::{Feature, Member, Rows};
 use crate::member::SHORT_TICK_INTERVAL;
 use crate::options::channels;
-use execution::{Answer, Execution};
+use control::{Doubt, Failure};
+use execution::{Answer, RemoteExecution};
 
 /// Maximum number of operators at a time. The requests of further ones wait.
 const CONNECTIONS_MAX: usize = 32;
@@ -32,7 +36,15 @@ wire::counters! {
     const COUNTERS;
     /// Requests of operators on other hosts that were logged as events.
     REQUESTS = 871, "Cluster operator requests" => "member_operator_requests_total";
+    /// Rises by 1 when a suspension or its end is committed, so it is odd during a suspension.
+    SUSPENSIONS = 869, "Cluster committed suspension changes";
+    /// On the leader of a shutdown or abort: 1 once a quorum is known to end, 2 once all are.
+    ENDING = 889, "Cluster confirmed end";
 }
+
+/// Values of [`ENDING`].
+const QUORUM_ENDS: i64 = 1;
+const ALL_END: i64 = 2;
 
 #[derive(Debug, thiserror::Error)]
 enum Event {
@@ -64,13 +76,14 @@ struct Request {
     command: Command,
     member_id: i32,
     arrived: Nanos,
-    execution: Option<Execution>,
+    execution: Option<RemoteExecution>,
 }
 
 impl Feature for Operators {
     const COUNTERS: Rows = COUNTERS;
 
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
+        show_outcomes(member);
         if self.requests.is_none() || now.mono < self.next_poll {
             return Ok(Work::NONE);
         }
@@ -84,15 +97,31 @@ impl Feature for Operators {
     /// Answers in the last pass of a member that ends.
     #[inline]
     fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
-        if !self.connections.is_empty() && member.core.status().halted().is_some() {
+        if member.core.status().halted().is_some() {
+            show_outcomes(member);
             self.connections.iter_mut().for_each(|it| it.advance(member, now));
         }
         Work::NONE
     }
 }
 
+fn show_outcomes(Member { core, counters, settings, .. }: &mut Member) {
+    let (status, is_suspended) = (core.status(), counters.get(SUSPENSIONS) % 2 == 1);
+    let opposite = if is_suspended { ModuleState::Active } else { ModuleState::Suspended };
+    if status.committed_module_state() == opposite {
+        counters.add(SUSPENSIONS, 1);
+    }
+    match status.ending_member_count() {
+        Some(count) if count >= settings.consensus.members.len() => counters.set(ENDING, ALL_END),
+        Some(count) if count >= settings.consensus.quorum() => counters.set(ENDING, QUORUM_ENDS),
+        _ => {}
+    }
+}
+
 impl Operators {
-    pub(super) fn new(member: &Member) -> Self {
+    pub(super) fn new(member: &mut Member) -> Self {
+        member.counters.set(SUSPENSIONS, 0);
+        member.counters.set(ENDING, 0);
         let Member { handle, settings, .. } = member;
         let requests = handle.has_key().then(|| {
             let channel = channels::consensus_subscription(&settings.peers, &settings.own);
@@ -165,18 +194,19 @@ impl Connection {
         let is_connected =
             self.responses.poll().is_ok_and(|it| it.is_some_and(|it| it.is_connected()));
         let Some(mut request) = self.request.take() else { return };
-        let after = |timeout, outcome, text: &str| {
-            (now.mono - request.arrived >= timeout).then(|| (outcome, text.to_string()))
+        let after = |timeout, failure: Failure| {
+            (now.mono - request.arrived >= timeout)
+                .then(|| (failure.outcome(), failure.to_string()))
         };
-        let answer = match &request.execution {
-            Some(execution) => execution
-                .poll(member)
-                .or_else(|| after(EXECUTION_TIMEOUT, Outcome::Failed, "no result within an hour")),
+        let answer = match &mut request.execution {
+            Some(execution) => execution.poll(member, now).or_else(|| {
+                after(EXECUTION_TIMEOUT, Failure::Unknown(Doubt::Timeout(EXECUTION_TIMEOUT)))
+            }),
             None if !is_connected => {
-                after(CONNECT_TIMEOUT, Outcome::Refused, "the operator cannot be reached")
+                after(CONNECT_TIMEOUT, Failure::Refused("the operator cannot be reached"))
             }
             None => {
-                let begun = Execution::begin(member, request.command, request.member_id, now);
+                let begun = RemoteExecution::begin(member, request.command, request.member_id, now);
                 if begun.is_ok() && request.command != Command::Describe {
                     self.log(member, &request, "begun");
                 }
@@ -197,6 +227,7 @@ impl Connection {
             }
             (_, Outcome::Done) => Some(format!("done: {}", text.lines().next().unwrap_or(""))),
             (_, Outcome::Failed) => Some(format!("failed: {text}")),
+            (_, &control::UNKNOWN) => Some(format!("unknown: {text}")),
             _ => Some(format!("refused: {text}")),
         };
         if let Some(result) = result {

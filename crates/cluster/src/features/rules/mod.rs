@@ -11,6 +11,7 @@ use consensus::{CorrelationId, Input, PeerMessage, ServiceInput};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::rules::{Limit, ReleaseReport, RulesReport, SKIPPED_MAX, Signal};
 use wire::message::Message as _;
+use wire::position::Position;
 
 pub(crate) use limits::setting_text;
 pub use limits::{LimitError, limits_overview, parse_limit};
@@ -68,10 +69,17 @@ struct Term {
     /// The timers of the signals that it has proposed.
     proposed: BTreeSet<CorrelationId>,
     switch: Option<Switch>,
-    is_setting_limit: bool,
+    limit_change: Option<LimitChange>,
     /// For which rules it has last proposed its constants, and when.
     constants: Option<(i32, Nanos)>,
     next_snapshot: Option<Nanos>,
+}
+
+#[derive(Clone, Copy)]
+enum LimitChange {
+    Proposed,
+    /// Its signal ends at this position, or before it.
+    Appended(Position),
 }
 
 impl Feature for Rules {
@@ -143,7 +151,7 @@ impl Feature for Rules {
         }
         if let wanted @ 1.. = member.counters.get(LIMIT_CONTROL) {
             let result = self.term.set_limit(member, wanted, now);
-            self.term.is_setting_limit &= result == Ok(wanted);
+            self.term.limit_change.take_if(|_| result != Ok(wanted));
             member.counters.set(LIMIT_CONTROL, result.unwrap_or_else(|it| it as i64));
         }
         Ok(Work::NONE.due(self.next_send))
@@ -248,7 +256,7 @@ impl Term {
         if self.switch.is_some() {
             member.counters.set(CONTROL, SwitchError::NotLeader.code());
         }
-        if self.is_setting_limit {
+        if self.limit_change.is_some() {
             member.counters.set(LIMIT_CONTROL, LimitError::NotLeader as i64);
         }
     }
@@ -275,18 +283,27 @@ impl Term {
         let own = member.services.release().filter(|it| it.format >= 4);
         let state = own.and_then(|it| it.limit_states().find(|it| it.0 == limit));
         let (_, state) = state.ok_or(LimitError::NotActivated)?;
-        match () {
-            () if !limits::is_allowed(limit, value) => return Err(LimitError::Invalid),
-            () if !member.core.status().is_leading() => return Err(LimitError::NotLeader),
-            () if !self.is_setting_limit && !member.is_steady() => return Err(LimitError::Busy),
+        let status = member.core.status();
+        match self.limit_change {
+            _ if !limits::is_allowed(limit, value) => return Err(LimitError::Invalid),
+            _ if !status.is_leading() => return Err(LimitError::NotLeader),
+            None if !member.is_steady() => return Err(LimitError::Busy),
             // The constant of this program is on its way, and would replace the value.
-            () if state.logged_constant != Some(state.constant) => {}
-            () if state.value == value => return Ok(0),
-            () if self.is_setting_limit => {}
-            () => {
-                self.is_setting_limit = true;
+            _ if state.logged_constant != Some(state.constant) => {}
+            // Also for the value that the service has: this member may have been replaced unawares.
+            None => {
+                self.limit_change = Some(LimitChange::Proposed);
                 self.propose(member, Signal::SetLimit(limit, value), now);
             }
+            Some(LimitChange::Proposed) if status.next_timer() != Some(0) => {
+                self.limit_change = Some(LimitChange::Appended(status.log_position()));
+            }
+            Some(LimitChange::Appended(end))
+                if status.commit_position() >= end && state.value == value =>
+            {
+                return Ok(0);
+            }
+            Some(_) => {}
         }
         Ok(wanted)
     }

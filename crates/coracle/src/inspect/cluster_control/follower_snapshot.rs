@@ -1,13 +1,11 @@
 //! Asks a leader to have one follower take a snapshot, and waits for the result.
 
-use cluster::retention::counters::{SnapshotCounter, TOGGLE_NEUTRAL, TOGGLE_REQUESTED};
+use cluster::control::{Doubt, Failure, Request};
+use cluster::retention::counters::SnapshotCounter;
 use runtime::Nanos;
 use wire::position::Position;
 
-use super::{ClusterControl, ControlError, DriverDirectory, Gauge, Toggle, role_name, toggle_name};
-
-/// How often to check for the result.
-const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
+use super::{ClusterControl, ControlError};
 
 /// Why [`ClusterControl::snapshot_by_follower`] failed.
 #[derive(Debug, thiserror::Error)]
@@ -21,16 +19,20 @@ pub enum FollowerSnapshotError {
         "this member cannot ask a follower for a snapshot: it runs Aeron or an earlier Coracle"
     )]
     Unsupported,
-    /// An election has cancelled the request, or the member has ended.
+    /// An election has begun, or the member has ended. The snapshot may still be taken.
     #[error(
-        "an election has begun or the member has ended: repeat the request on the leader's host"
+        "the outcome is unknown: an election has begun or the member has ended; repeat the \
+         request on the leader's host"
     )]
     Deposed,
     /// The snapshot was not stored by a quorum of members.
     #[error("the snapshot failed: `coracle errors` prints the causes on each member's host")]
     Failed,
     /// There was no result in this time.
-    #[error("no quorum has the snapshot after {} ms, but it is still under way", .0.as_millis())]
+    #[error(
+        "the outcome is unknown: no quorum has the snapshot after {} ms, but it is still under way",
+        .0.as_millis()
+    )]
     Timeout(Nanos),
 }
 
@@ -49,49 +51,16 @@ impl ClusterControl {
     /// # Errors
     /// See [`FollowerSnapshotError`].
     pub fn snapshot_by_follower(&self, timeout: Nanos) -> Result<Position, FollowerSnapshotError> {
-        let deadline = os::clock::now().mono + timeout;
-        self.request_follower_snapshot()?;
-        loop {
-            os::thread::sleep(POLL_INTERVAL);
-            let now = os::clock::now();
-            match self.snapshot_counter(SnapshotCounter::FollowerToggle) {
-                Some(TOGGLE_REQUESTED) if self.is_alive(now) => {}
-                Some(TOGGLE_NEUTRAL) => {
-                    return match self.snapshot_counter(SnapshotCounter::FollowerResult) {
-                        Some(position @ 1..) => Ok(Position(position)),
-                        Some(..0) => Err(FollowerSnapshotError::Failed),
-                        // This member was elected again, but the election has cancelled the
-                        // request.
-                        Some(0) | None => Err(FollowerSnapshotError::Deposed),
-                    };
-                }
-                _ => return Err(FollowerSnapshotError::Deposed),
+        match self.judge(Request::FollowerSnapshot, timeout)? {
+            Ok(done) => Ok(Position(done.number)),
+            Err(Failure::Unsupported(_)) => Err(FollowerSnapshotError::Unsupported),
+            Err(Failure::Unknown(Doubt::Timeout(_))) => {
+                Err(FollowerSnapshotError::Timeout(timeout))
             }
-            if now.mono >= deadline {
-                return Err(FollowerSnapshotError::Timeout(timeout));
+            Err(Failure::Unknown(_)) => Err(FollowerSnapshotError::Deposed),
+            Err(other) => {
+                Err(self.refusal(&other).map_or(FollowerSnapshotError::Failed, Into::into))
             }
         }
-    }
-
-    fn request_follower_snapshot(&self) -> Result<(), FollowerSnapshotError> {
-        if !self.is_alive(os::clock::now()) {
-            return Err(ControlError::Dead(self.path.clone()).into());
-        }
-        let no_member = || ControlError::NoMember(self.cluster_id);
-        let control_toggle = self.value(Gauge::ControlToggle).ok_or_else(no_member)?;
-        let record = self.record_of_type(SnapshotCounter::FollowerToggle.type_id());
-        let record = record.ok_or(FollowerSnapshotError::Unsupported)?;
-        if control_toggle == Toggle::Suspend as i64 {
-            return Err(ControlError::Busy(toggle_name(control_toggle)).into());
-        }
-        let directory = DriverDirectory::open_writable(&self.path).map_err(ControlError::from)?;
-        let counters = directory.counters();
-        let mut toggle =
-            counters.writer(record.id, record.registration_id).map_err(|_| no_member())?;
-        // If an earlier request still waits, this one shares its result.
-        if toggle.replace(TOGGLE_NEUTRAL, TOGGLE_REQUESTED) || toggle.get() == TOGGLE_REQUESTED {
-            return Ok(());
-        }
-        Err(ControlError::NotLeader(self.role().map_or_else(String::new, role_name)).into())
     }
 }

@@ -1,13 +1,11 @@
 //! Asks a leader to hand over its leadership, and waits for the result.
 
-use cluster::transfer::{CONTROL_TYPE, decode_result, encode_request};
+use cluster::control::{Doubt, Failure, Request};
 use consensus::{MemberId, TransferError};
 use runtime::Nanos;
 
-use super::{ClusterControl, ControlError, DriverDirectory};
+use super::{ClusterControl, ControlError};
 
-/// How often to check for the result.
-const POLL_INTERVAL: Nanos = Nanos::from_millis(2);
 /// How long to wait for the result. A running member reports one within 11 s.
 const TIMEOUT: Nanos = Nanos::from_secs(15);
 
@@ -26,11 +24,12 @@ pub enum TransferRequestError {
     /// The member is still executing an earlier request for a transfer.
     #[error("another transfer of leadership is under way: try again later")]
     Busy,
-    /// The member has refused or abandoned the transfer.
+    /// The member has refused or abandoned the transfer. After [`TransferError::NoNewLeader`] the
+    /// successor may still be elected.
     #[error(transparent)]
     Failed(#[from] TransferError),
     /// The member has ended, or is blocked. The transfer may have taken place.
-    #[error("the member has reported no result: it has ended, or was blocked for 15 s")]
+    #[error("the outcome is unknown: the member has ended, or was blocked for 15 s")]
     NoResult,
 }
 
@@ -45,33 +44,14 @@ impl ClusterControl {
     /// # Errors
     /// See [`TransferRequestError`].
     pub fn transfer_leadership(&self, to: Option<i32>) -> Result<i32, TransferRequestError> {
-        let start = os::clock::now();
-        if !self.is_alive(start) {
-            return Err(ControlError::Dead(self.path.clone()).into());
-        }
-        let no_member = || ControlError::NoMember(self.cluster_id);
-        self.role().ok_or_else(no_member)?;
-        let record = self.record_of_type(CONTROL_TYPE).ok_or(TransferRequestError::Unsupported)?;
-        let request = encode_request(to.map(MemberId)).ok_or(TransferError::UnknownMember)?;
-        let directory = DriverDirectory::open_writable(&self.path).map_err(ControlError::from)?;
-        let counters = directory.counters();
-        let mut control =
-            counters.writer(record.id, record.registration_id).map_err(|_| no_member())?;
-        if record.value > 0 || !control.replace(record.value, request) {
-            return Err(TransferRequestError::Busy);
-        }
-        loop {
-            os::thread::sleep(POLL_INTERVAL);
-            // Reads the value before checking the registration, because the counter may be freed
-            // and reused at any time.
-            let (result, now) = (decode_result(control.get()), os::clock::now());
-            let is_registered = counters.is_registered(record.id, record.registration_id);
-            if let Some(result) = result.filter(|_| is_registered) {
-                return Ok(result?.0);
-            }
-            if !is_registered || !self.is_alive(now) || now.mono >= start.mono + TIMEOUT {
-                return Err(TransferRequestError::NoResult);
-            }
+        match self.judge(Request::Transfer(to.map(MemberId)), TIMEOUT)? {
+            Ok(done) => Ok(done.number as i32),
+            Err(Failure::NotLeader) => Err(TransferError::NotLeader.into()),
+            Err(Failure::NotTransferred(error)) => Err(error.into()),
+            Err(Failure::Unknown(Doubt::NoNewLeader)) => Err(TransferError::NoNewLeader.into()),
+            Err(Failure::Unsupported(_)) => Err(TransferRequestError::Unsupported),
+            Err(Failure::Busy) => Err(TransferRequestError::Busy),
+            Err(_) => Err(TransferRequestError::NoResult),
         }
     }
 }

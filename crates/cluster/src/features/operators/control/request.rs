@@ -1,0 +1,92 @@
+//! [`Request`]: what an operator asks of a cluster, and its forms in a toggle and on the wire.
+
+use consensus::{MemberId, Toggle};
+use wire::cluster::operator::Command;
+
+use crate::features::fingerprints;
+
+/// A command of docs/operating/control.md.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs)] // The names of the commands.
+pub enum Request {
+    Suspend,
+    Resume,
+    /// For a typed service the same as `FollowerSnapshot`.
+    Snapshot,
+    FollowerSnapshot,
+    Shutdown,
+    Abort,
+    /// To this member, or to any follower.
+    Transfer(Option<MemberId>),
+    /// Only shows the rules.
+    Rules,
+    Switch(i32),
+    /// Only shows the limits.
+    Limits,
+    /// The value is from [`Limit::pack`](wire::cluster::rules::Limit::pack).
+    SetLimit(i64),
+    Fingerprints(fingerprints::Request),
+}
+
+/// The requests that the control toggle takes.
+const TOGGLES: [(Request, Toggle, Command); 5] = [
+    (Request::Suspend, Toggle::Suspend, Command::Suspend),
+    (Request::Resume, Toggle::Resume, Command::Resume),
+    (Request::Snapshot, Toggle::Snapshot, Command::Snapshot),
+    (Request::Shutdown, Toggle::Shutdown, Command::Shutdown),
+    (Request::Abort, Toggle::Abort, Command::Abort),
+];
+
+impl Request {
+    /// `None` if the value is a state, or a request that only Aeron executes.
+    #[must_use]
+    pub fn of_toggle(toggle: Toggle) -> Option<Self> {
+        TOGGLES.into_iter().find(|it| it.1 == toggle).map(|it| it.0)
+    }
+
+    pub(super) fn toggle(self) -> Option<Toggle> {
+        TOGGLES.into_iter().find(|it| it.0 == self).map(|it| it.1)
+    }
+
+    /// Whether it changes nothing.
+    #[must_use]
+    pub const fn is_read_only(self) -> bool {
+        matches!(self, Self::Rules | Self::Limits)
+    }
+
+    /// The command for another host, with its argument.
+    #[must_use]
+    pub fn command(self) -> (Command, i32) {
+        match self {
+            Self::Transfer(to) => (Command::TransferLeadership, to.map_or(-1, |it| it.0)),
+            Self::Rules => (Command::Rules, -1),
+            Self::Switch(rules) => (Command::Rules, rules),
+            Self::Limits => Command::of_limits(0),
+            Self::SetLimit(packed) => Command::of_limits(packed),
+            Self::Fingerprints(request) => (Command::from_code(request.command_code()), -1),
+            _ => {
+                let row = TOGGLES.into_iter().find(|it| it.0 == self);
+                (row.map_or(Command::FollowerSnapshot, |it| it.2), -1)
+            }
+        }
+    }
+
+    /// The reverse of [`Self::command`].
+    pub(crate) fn of_command(command: Command, argument: i32) -> Option<Self> {
+        Some(match (command, command.packed_limit(argument)) {
+            (_, Some(0)) => Self::Limits,
+            (_, Some(packed)) => Self::SetLimit(packed),
+            (Command::FollowerSnapshot, _) => Self::FollowerSnapshot,
+            (Command::TransferLeadership, _) => {
+                Self::Transfer((argument >= 0).then_some(MemberId(argument)))
+            }
+            (Command::Rules, _) if argument > 0 => Self::Switch(argument),
+            (Command::Rules, _) => Self::Rules,
+            (Command::Unknown(code), _) => {
+                Self::Fingerprints(fingerprints::Request::of_command_code(code)?)
+            }
+            _ => TOGGLES.into_iter().find(|it| it.2 == command)?.0,
+        })
+    }
+}
