@@ -64,6 +64,6 @@ pub(crate) fn inject(
 }
 
 /// A time for a report, such as `1.25 s`.
-fn seconds(time: Nanos) -> String {
+pub(crate) fn seconds(time: Nanos) -> String {
     format!("{}.{:02} s", time.as_millis() / 1000, time.as_millis() % 1000 / 10)
 }

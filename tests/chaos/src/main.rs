@@ -30,6 +30,7 @@ mod network;
 mod nodes;
 mod operator;
 mod orders;
+mod rot;
 mod security;
 mod world;
 
@@ -88,12 +89,17 @@ enum Mode {
     Steady(lasting::SteadyOptions),
     /// Introduce and change keys under load, capture the wire, and try wrong keys and roles.
     Security,
+    /// Change ten bits in the files of each member, and check that the members repair each other.
+    Rot(rot::Options),
     /// Run one member. The other modes start this.
     #[command(hide = true)]
     Member { file: PathBuf },
 }
 
 fn main() -> ExitCode {
+    if let Some(code) = rot::run_member() {
+        return code;
+    }
     let arguments = Arguments::parse();
     if let Some(Mode::Member { file }) = &arguments.mode {
         // A failure looks like one of `coracle node`: see `Nodes::check`.
@@ -148,6 +154,7 @@ fn run(arguments: &Arguments, network: Rc<Network>) -> Result<String, String> {
     let seed = arguments.seed.unwrap_or(random_seed);
     match &arguments.mode {
         Some(Mode::Security) => security::run(&network, &setup.program),
+        Some(Mode::Rot(options)) => rot::run(options, seed, arguments.keep),
         Some(Mode::Measure(options)) => lasting::measure(&network, &setup, seed, options),
         Some(Mode::Steady(options)) => {
             lasting::steady(network, &setup, Nanos::from_secs(arguments.seconds().into()), options)
