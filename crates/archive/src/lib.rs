@@ -16,6 +16,7 @@ mod control;
 mod counters;
 mod files;
 mod frames;
+mod holes;
 mod launch;
 mod recorder;
 mod replayer;

@@ -1,13 +1,17 @@
 //! A simulated disk with an archive's directory, for the unit tests of this crate.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use runtime::background::{Background, Outcome, Ticket};
-use runtime::files::{Files, read_exact_at, write_all_at};
+use runtime::files::{
+    Entry, File, FileLock, Files, Mapping, SyncKind, read_exact_at, write_all_at,
+};
 use runtime::ports::Ports;
 use sim::{HostId, Image, Journal, ProcessId, World};
-use wire::time::{Nanos, Now};
+use wire::time::{EpochNanos, Nanos, Now};
 
 /// The archive's directory in tests.
 pub(crate) const DIRECTORY: &str = "/archive";
@@ -137,6 +141,11 @@ impl Disk {
         entries.into_iter().map(|entry| entry.name).collect()
     }
 
+    /// Lets a power cut keep or lose single sectors, not only whole pages.
+    pub(crate) fn tear_blocks(&self) {
+        self.world.borrow().disk_faults(self.host).tear_blocks(true);
+    }
+
     /// Makes the next `count` syncs fail.
     pub(crate) fn fail_syncs(&self, count: u32) {
         self.world.borrow().disk_faults(self.host).fail_syncs(count);
@@ -145,5 +154,90 @@ impl Disk {
     /// Makes the next `count` writes fail.
     pub(crate) fn fail_writes(&self, count: u32) {
         self.world.borrow().disk_faults(self.host).fail_writes(count);
+    }
+}
+
+/// Files of which one has a page that can be neither read nor partly written, until all of it is
+/// written at once.
+pub(crate) struct BadPage {
+    files: Arc<dyn Files>,
+    name: &'static str,
+    offset: u64,
+    is_bad: Arc<AtomicBool>,
+}
+
+struct BadFile {
+    file: Arc<dyn File>,
+    offset: u64,
+    is_bad: Arc<AtomicBool>,
+}
+
+impl BadPage {
+    pub(crate) fn new(files: Arc<dyn Files>, name: &'static str, offset: u64) -> Self {
+        Self { files, name, offset, is_bad: Arc::new(true.into()) }
+    }
+}
+
+/// Implements methods by calling those of a field.
+macro_rules! delegate {
+    ($field:ident: $($name:ident($($argument:ident: $Type:ty),*) -> $Result:ty;)*) => {
+        $(fn $name(&self, $($argument: $Type),*) -> io::Result<$Result> {
+            self.$field.$name($($argument),*)
+        })*
+    };
+}
+
+impl Files for BadPage {
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let (file, is_bad) = (self.files.open(path)?, self.is_bad.clone());
+        match path.ends_with(self.name) {
+            true => Ok(Arc::new(BadFile { file, offset: self.offset, is_bad })),
+            false => Ok(file),
+        }
+    }
+
+    delegate! { files:
+        create(path: &Path) -> Arc<dyn File>;
+        map(path: &Path) -> Mapping;
+        create_mapped(path: &Path, length: u64, allocate: bool) -> Mapping;
+        create_directory(path: &Path) -> ();
+        list(path: &Path) -> Vec<Entry>;
+        entry(path: &Path) -> Option<Entry>;
+        rename(from: &Path, to: &Path) -> ();
+        remove(path: &Path) -> ();
+        remove_tree(path: &Path) -> ();
+        sync_directory(path: &Path) -> ();
+        usable_space(path: &Path) -> u64;
+        lock(path: &Path) -> Option<Box<dyn FileLock>>;
+    }
+}
+
+impl BadFile {
+    fn check(&self, offset: u64, length: usize) -> io::Result<()> {
+        let is_touched = offset < self.offset + 4_096 && self.offset < offset + length as u64;
+        match is_touched && self.is_bad.load(Ordering::Relaxed) {
+            true => Err(io::Error::other("input/output error")),
+            false => Ok(()),
+        }
+    }
+}
+
+impl File for BadFile {
+    fn read_at(&self, target: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.check(offset, target.len()).and_then(|()| self.file.read_at(target, offset))
+    }
+
+    fn write_at(&self, source: &[u8], offset: u64) -> io::Result<usize> {
+        if offset <= self.offset && self.offset + 4_096 <= offset + source.len() as u64 {
+            self.is_bad.store(false, Ordering::Relaxed);
+        }
+        self.check(offset, source.len()).and_then(|()| self.file.write_at(source, offset))
+    }
+
+    delegate! { file:
+        set_length(length: u64) -> ();
+        length() -> u64;
+        modified() -> EpochNanos;
+        sync(kind: SyncKind) -> ();
     }
 }

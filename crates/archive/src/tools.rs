@@ -4,6 +4,8 @@
 //! tool changes files, it must hold the lock of the directory
 //! ([`LOCK_FILE_NAME`](crate::directory::LOCK_FILE_NAME)), and no archive of Aeron may run there.
 
+mod repair;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
@@ -21,6 +23,12 @@ use crate::frames::frame::{HEADER_LENGTH, Header, SESSION_ID_OFFSET, is_intact};
 use crate::frames::header_checksums::{self, ChecksumReader, ChecksumWriter};
 use crate::recorder::writer::Store;
 use crate::replayer::reader::{Part, Reader};
+
+#[doc(hidden)]
+pub use archive_client::{PIECE_LENGTH_MAX, PieceOrigin, PieceOutcome};
+pub use repair::holes;
+#[doc(hidden)]
+pub use repair::{Repair, end_with_holes, read_piece};
 
 /// Number of bytes to read at once. For a recording with a larger MTU, one MTU is read at once.
 const READ_LENGTH: i64 = 1 << 20;

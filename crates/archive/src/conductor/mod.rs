@@ -3,8 +3,8 @@
 //! [`FullPassTimer`](runtime::duty_cycle::FullPassTimer) divides the duty cycles into short and
 //! full passes. A short pass runs only recorder and replayer. A full pass runs, in this order:
 //! requests, sessions, listings, recordings, recorder, replayer, deletions, replications, recording
-//! events, the sync of the catalog, the search for corrupt recordings, and retries of failed writes
-//! of stop positions.
+//! events, the sync of the catalog, the scrub, and retries of failed writes of stop positions. The
+//! search for holes and their repair follow the replayer.
 //!
 //! The conductor owns the catalog and all control sessions. Only the recorder writes frames, and
 //! only the replayer publishes them.
@@ -12,17 +12,21 @@
 mod catalog_sync;
 mod channel;
 mod corruption;
+mod cuts;
 mod event_log;
 pub(crate) mod events;
+mod migration;
+mod pieces;
 mod recordings;
 mod replays;
 mod replication;
 mod requests;
+mod scrub;
 mod segments;
 mod source;
 mod stop_positions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use client::{CorrelationId, Handle};
@@ -101,6 +105,11 @@ pub(crate) struct Conductor {
     deletions: Vec<Deletion>,
     replications: Vec<Replication>,
     corruption: CorruptionTracker,
+    scrub: scrub::Scrub,
+    pieces: pieces::Pieces,
+    kept_cuts: cuts::KeptCuts,
+    /// The recordings whose files may have old frames beyond their stop positions.
+    unchecked_tails: BTreeSet<i64>,
     pending_stops: PendingStops,
     /// This queue and the next one are empty between passes. They are fields only so that their
     /// memory is reused.
@@ -119,7 +128,8 @@ pub(crate) struct Conductor {
 impl Conductor {
     pub(crate) fn new(setup: Setup, ports: &Ports, now: Now) -> Self {
         let Setup { config, directory, .. } = setup;
-        let Directory { store, catalog, unwritten, mark_file, history, lock, .. } = directory;
+        let Directory { store, catalog, unwritten, mark_file, history, lock, survey, .. } =
+            directory;
         let mut rng = ports.rng("archive");
         let sync_kind = config.storage.catalog_file_sync_level.kind();
         let mut conductor = Self {
@@ -144,6 +154,10 @@ impl Conductor {
             deletions: Vec::new(),
             replications: Vec::new(),
             corruption: CorruptionTracker::default(),
+            scrub: scrub::Scrub::default(),
+            pieces: pieces::Pieces::new(ports.background()),
+            kept_cuts: cuts::KeptCuts::new(survey.cuts),
+            unchecked_tails: survey.unchecked_tails,
             pending_stops: PendingStops::default(),
             recorder_events: Vec::new(),
             replay_events: Vec::new(),
@@ -162,10 +176,7 @@ impl Conductor {
         for finding in directory.findings {
             conductor.log_error(&finding, now);
         }
-        // The field `rotten` lists the corrupt recordings.
-        for corruption in directory.rotten {
-            conductor.on_corruption(corruption, now);
-        }
+        conductor.on_start_surveyed(survey.damaged, &survey.incomplete, now);
         conductor
     }
 
@@ -185,7 +196,8 @@ impl Conductor {
         done += self.handle_recorder_events(now);
         work = work.and(self.replayer.do_work(&self.client, now));
         done += self.handle_replay_events(now);
-        done += self.poll_corruption_counters();
+        done += self.step_corruption(now) + self.step_pieces(now);
+        self.expire_cuts(now);
         done += self.step_deletions(now);
         let (replication_work, replications_due) = self.step_replications(now);
         done += replication_work;
@@ -201,6 +213,7 @@ impl Conductor {
         self.update_counters();
         let deadline =
             self.mark_file.beat(now).min(self.step_scrub(now)).min(self.retry_stops(now));
+        let deadline = deadline.min(self.pieces.next_deadline());
         let session_deadline = self.sessions.values().map(Session::next_deadline).min();
         work = work.and(Work::done(done).due(deadline).due(replications_due));
         self.was_idle = work.done == 0;
@@ -364,7 +377,11 @@ impl Conductor {
                     self.event_log.log(codes::REPLAY_SESSION_ERROR, || {
                         format!("recording {recording_id}: {}", refusal.message)
                     });
-                    self.on_failed_read(recording_id, &refusal, now);
+                    if let Some(position) = refusal.corrupt_at {
+                        self.suspect(recording_id, position);
+                        // The counter is requested before the client learns of the failure.
+                        self.step_corruption(now);
+                    }
                     self.refuse(control_session_id, correlation_id, &refusal);
                 }
                 ReplayEvent::Ended { recording_id, replay_session_id, position } => {

@@ -15,6 +15,7 @@ use super::requests::{Answer, Requester};
 use crate::conductor::channel;
 use crate::control::refusal::Refusal;
 use crate::files::catalog::Recording;
+use crate::frames::checksum::Checksum;
 use crate::replayer::{Bound, RecordedEnd, ReplayRequest};
 
 /// This `length` in a request replays up to the end of the recording, including data that is
@@ -179,7 +180,9 @@ impl Conductor {
             },
             bound,
             stream_id: parameters.stream_id,
-            checksum: self.config.storage.replay_checksum,
+            // Known holes end a replay even if no option asks for checksums.
+            checksum: (self.config.storage.replay_checksum)
+                .or(self.holes(recording.id).map(|_| Checksum::Crc32c)),
             recording,
         };
         let deadline = now.mono + self.config.limits.connect_timeout;

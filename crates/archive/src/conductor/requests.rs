@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use client::CorrelationId;
 use runtime::event_log::codes::archive as codes;
 use runtime::identity::{Identity, Role, confine};
+use wire::archive::repair::RepairRequest;
 use wire::archive::request::{AuthConnectRequest, Request};
 use wire::archive::response::{ArchiveErrorCode, ControlResponseCode};
 use wire::counters::table::archive as rows;
@@ -70,8 +71,7 @@ impl Conductor {
         let converted = with_empty_credentials(&inbound.bytes);
         let request = match Request::decode(converted.as_deref().unwrap_or(&inbound.bytes)) {
             Ok(Some(request)) => request,
-            // Newer clients may send messages that this version does not know.
-            Ok(None) => return,
+            Ok(None) => return self.on_repair_request(inbound, now),
             Err(error) => return self.log_error(&format!("malformed request: {error}"), now),
         };
         self.event_log.log_all(|| event_log::request(&request, ids(&request)));
@@ -100,10 +100,7 @@ impl Conductor {
         }
         let Some((session_id, correlation_id)) = ids(&request) else { return };
         let requester = Requester { session_id, correlation_id, image: inbound.image };
-        if self.sessions.get(&session_id).is_some_and(|it| it.key() != inbound.key.as_ref()) {
-            return self.log_error("dropped a request: its session belongs to another key", now);
-        }
-        if !self.is_admitted(requester, &request, now) {
+        if !self.is_admitted(requester, inbound, Some(&request), now) {
             return;
         }
         let template_id = MessageHeader::decode(&inbound.bytes).map_or(0, |it| it.template_id);
@@ -114,6 +111,29 @@ impl Conductor {
             self.dispatch(requester, &request, now)
         });
         self.answer(requester, answer);
+    }
+
+    /// Handles a request that Aeron's protocol does not have.
+    fn on_repair_request(&mut self, inbound: &RawRequest, now: Now) {
+        let request = match RepairRequest::decode(&inbound.bytes) {
+            Ok(Some(request)) => request,
+            // Newer clients may send messages that this version does not know.
+            Ok(None) => return,
+            Err(error) => return self.log_error(&format!("malformed request: {error}"), now),
+        };
+        let (session_id, correlation_id) = match &request {
+            RepairRequest::HolesRequest(it) => (it.control_session_id, it.correlation_id),
+            RepairRequest::ReadPieceRequest(it) => (it.control_session_id, it.correlation_id),
+            RepairRequest::WritePieceRequest(it) => (it.control_session_id, it.correlation_id),
+            _ => return,
+        };
+        let requester = Requester { session_id, correlation_id, image: inbound.image };
+        if self.is_admitted(requester, inbound, None, now) {
+            let template_id = MessageHeader::decode(&inbound.bytes).map_or(0, |it| it.template_id);
+            let answer = self.authorise(requester, template_id, now);
+            let answer = answer.and_then(|()| self.dispatch_repair(requester, &request));
+            self.answer(requester, answer);
+        }
     }
 
     /// The key of a requester whose replays may go only to itself.
@@ -130,11 +150,21 @@ impl Conductor {
     ///
     /// If a request arrives on another image with an invalid token, the client gets an error
     /// response. All other requests that are not admitted are dropped without a response.
-    fn is_admitted(&mut self, requester: Requester, request: &Request<'_>, now: Now) -> bool {
-        let has_valid_token = self.has_valid_token(request, now);
+    fn is_admitted(
+        &mut self,
+        requester: Requester,
+        inbound: &RawRequest,
+        request: Option<&Request<'_>>,
+        now: Now,
+    ) -> bool {
+        let has_valid_token = request.is_some_and(|it| self.has_valid_token(it, now));
         let Some(session) = self.sessions.get_mut(&requester.session_id) else { return false };
+        if session.key() != inbound.key.as_ref() {
+            self.log_error("dropped a request: its session belongs to another key", now);
+            return false;
+        }
         if session.image() != requester.image && !has_valid_token {
-            if token_of(request).is_some() {
+            if request.and_then(token_of).is_some() {
                 // Without a response, the client would wait until its timeout.
                 let refusal = Refusal::generic("the replay token is unknown or too old");
                 self.refuse(requester.session_id, requester.correlation_id, &refusal);
@@ -344,10 +374,10 @@ impl Conductor {
             }
             Request::PurgeRecordingRequest(it) => {
                 self.replayer.end_stalled(it.recording_id, i64::MAX, now.mono);
-                self.purge(requester, it.recording_id)
+                self.purge(requester, it.recording_id, now)
             }
             Request::DetachSegmentsRequest(it) => {
-                self.detach(it.recording_id, it.new_start_position)?;
+                self.detach(it.recording_id, it.new_start_position, now)?;
                 Ok(Some(0))
             }
             Request::DeleteDetachedSegmentsRequest(it) => {
@@ -355,11 +385,11 @@ impl Conductor {
             }
             Request::PurgeSegmentsRequest(it) => {
                 self.replayer.end_stalled(it.recording_id, it.new_start_position, now.mono);
-                self.purge_segments(requester, it.recording_id, it.new_start_position)
+                self.purge_segments(requester, it.recording_id, it.new_start_position, now)
             }
             Request::AttachSegmentsRequest(it) => self.attach(it.recording_id),
             Request::MigrateSegmentsRequest(it) => {
-                self.migrate(requester, it.src_recording_id, it.dst_recording_id)
+                self.migrate(requester, it.src_recording_id, it.dst_recording_id, now)
             }
             // `on_request`, `dispatch` and `dispatch_query` have handled all others.
             _ => Ok(None),

@@ -1,12 +1,9 @@
-//! Operations on segment files: truncate, purge, detach, attach, delete and migrate.
+//! Operations on segment files: truncate, purge, detach, attach and delete.
 //!
-//! All operations except migration change the catalog first (and sync it, if syncs are enabled),
+//! All operations change the catalog first (and sync it, if syncs are enabled),
 //! and then the files. A crash in between leaves files that no recording needs, or bytes beyond a
 //! stop position. Before a recording is extended, [`Writer::open`](crate::writer::Writer::open)
 //! removes everything beyond its stop position.
-//!
-//! A migration moves the files before it changes the catalog. If a crash interrupts a migration,
-//! the next start completes or undoes it (see `inventory.rs`).
 
 use std::path::PathBuf;
 
@@ -17,11 +14,12 @@ use wire::archive::response::{ArchiveErrorCode, RecordingSignal};
 use wire::time::Now;
 
 use super::Conductor;
+use super::cuts::Keeping;
 use super::requests::{Answer, Requester};
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 use crate::files::catalog::Recording;
-use crate::files::recovery::create_empty;
+use crate::files::kept::Cut;
 use crate::files::segment::{self, Segment};
 use crate::frames::frame::{HEADER_LENGTH, Header};
 use crate::frames::header_checksums;
@@ -42,6 +40,8 @@ pub(super) struct Deletion {
     paths: Vec<PathBuf>,
     /// Whether all these files lie before the start of the recording.
     is_detached: bool,
+    /// The bytes to keep first, if a truncation removes a hole.
+    keeping: Option<Keeping>,
     stage: Stage,
 }
 
@@ -71,7 +71,10 @@ impl Deletion {
     /// once.
     fn is_empty(&self) -> bool {
         // In a later stage, `paths` and `tail` may already be taken, but the deletion goes on.
-        matches!(self.stage, Stage::Waiting) && self.paths.is_empty() && self.tail.is_none()
+        matches!(self.stage, Stage::Waiting)
+            && self.keeping.is_none()
+            && self.paths.is_empty()
+            && self.tail.is_none()
     }
 }
 
@@ -124,8 +127,16 @@ impl Conductor {
         let first_base =
             self.catalog.get(recording_id).map(|it| it.layout().base(it.start_position));
         let is_detached = tail.is_none() && segments.iter().all(|it| Some(it.base) < first_base);
-        let deletion =
-            Deletion { requester, recording_id, barrier, tail, paths, is_detached, stage };
+        let deletion = Deletion {
+            requester,
+            recording_id,
+            barrier,
+            tail,
+            paths,
+            is_detached,
+            keeping: None,
+            stage,
+        };
         self.deletions.push(deletion);
         count
     }
@@ -150,7 +161,14 @@ impl Conductor {
         let completed = self.catalog_sync.completed();
         for index in 0..self.deletions.len() {
             let deletion = &mut self.deletions[index];
-            if matches!(deletion.stage, Stage::Waiting) && deletion.barrier <= completed {
+            if !matches!(deletion.stage, Stage::Waiting) || deletion.barrier > completed {
+                continue;
+            }
+            if let Some(keeping) = deletion.keeping.take() {
+                self.deletions[index].keeping = self.step_keeping(keeping, now);
+            }
+            let deletion = &mut self.deletions[index];
+            if deletion.keeping.is_none() {
                 done += 1;
                 let paths = std::mem::take(&mut deletion.paths);
                 deletion.stage = Stage::Removing(self.background.submit(Job::Remove(paths)));
@@ -241,7 +259,7 @@ impl Conductor {
         Ok(checksums.into_iter().chain([file]).collect())
     }
 
-    fn segments(&self, recording_id: i64) -> Result<Vec<Segment>, Refusal> {
+    pub(super) fn segments(&self, recording_id: i64) -> Result<Vec<Segment>, Refusal> {
         Ok(segment::list(&*self.store.files, &self.store.directory, recording_id)?)
     }
 
@@ -252,11 +270,6 @@ impl Conductor {
         position: i64,
         now: Now,
     ) -> Answer {
-        // `get` finds only valid recordings. When the archive starts, it marks corrupt ones as
-        // invalid.
-        if self.catalog.get(recording_id).is_none() {
-            return self.truncate_corrupt(requester, recording_id, position, now);
-        }
         self.check_inactive(recording_id)?;
         let recording = self.recording(recording_id)?.clone();
         let (start, stop) = (recording.start_position, recording.stop_position);
@@ -267,25 +280,51 @@ impl Conductor {
             return Err(Refusal::invalid_position(text));
         }
         self.check_no_truncation(recording_id)?;
-        // A valid recording may be corrupt too, if a replay or the scrub (see `corruption.rs`)
-        // has found corruption since the archive started. At the position of the corruption,
-        // `check_frame_boundary` is not called: the segment may be missing or too short.
-        let is_corrupt = self.corrupt_at(recording_id) == Some(position);
+        // In a hole the frames cannot show where they begin.
+        let holes = self.holes(recording_id);
+        let is_in_hole = |position| holes.is_some_and(|it| it.containing(position).is_some());
         let is_between = position != start && position != stop;
-        if is_between && !is_corrupt && recording.layout().offset(position) != 0 {
+        if is_between && !is_in_hole(position) && recording.layout().offset(position) != 0 {
             self.check_frame_boundary(&recording, position)?;
         }
+        let cut = Cut { recording_id, from: position, end: stop };
+        let cut = holes.is_some_and(|it| it.has_any_beyond(position)).then_some(cut);
         let (segments, tail) = self.segments_beyond(&recording, position)?;
+        if let Some(cut) = cut {
+            self.announce_cut(cut)?;
+        }
         self.replayer.stop_all(Some(recording_id));
-        self.catalog.update(recording_id, |it| it.stop_position = position)?;
-        self.on_truncated(recording_id, position);
-        Ok(Some(self.delete_segments(requester, recording_id, &segments, tail)))
+        self.catalog.update(recording_id, |it| {
+            if it.has_open_end() && position < stop {
+                it.stop_timestamp = now.epoch_millis();
+            }
+            it.stop_position = position;
+        })?;
+        self.on_removed(recording_id, position..i64::MAX, now);
+        let count = self.delete_segments(requester, recording_id, &segments, tail);
+        let lost = self.lost_checksums(recording_id, position);
+        if let Some(deletion) = self.deletions.last_mut() {
+            deletion.is_detached &= cut.is_none() && lost.is_empty();
+            deletion.paths.extend(lost);
+            deletion.keeping = cut.map(|cut| Keeping::new(cut, recording));
+        }
+        Ok(Some(count))
+    }
+
+    /// The header checksums from `position` on whose segments are missing. If they stayed, they
+    /// would show frames that the recording no longer has.
+    fn lost_checksums(&self, recording_id: i64, position: i64) -> Vec<PathBuf> {
+        let directory = &self.store.directory;
+        let orphans = header_checksums::orphans(&*self.store.files, directory).unwrap_or_default();
+        let lost =
+            orphans.into_iter().filter(|(id, base)| *id == recording_id && *base >= position);
+        lost.map(|(id, base)| header_checksums::path(directory, id, base)).collect()
     }
 
     /// What to remove so that a recording ends at `position`: whole segments, and the tail of the
     /// segment that contains `position`. The tail is `None` if that segment is kept or deleted as a
     /// whole.
-    pub(super) fn segments_beyond(
+    fn segments_beyond(
         &self,
         recording: &Recording,
         position: i64,
@@ -331,11 +370,8 @@ impl Conductor {
         Err(Refusal::generic(format!("no frame begins at position {position}")))
     }
 
-    pub(super) fn purge(&mut self, requester: Requester, recording_id: i64) -> Answer {
-        // A corrupt recording can be purged even if it is marked as invalid.
-        if self.corrupt_at(recording_id).is_none() {
-            self.recording(recording_id)?;
-        }
+    pub(super) fn purge(&mut self, requester: Requester, recording_id: i64, now: Now) -> Answer {
+        self.recording(recording_id)?;
         self.check_inactive(recording_id)?;
         if self.replayer.is_replaying(recording_id) {
             let text = format!("recording {recording_id} is being replayed");
@@ -344,13 +380,17 @@ impl Conductor {
         self.check_no_deletion(recording_id)?;
         let segments = self.segments(recording_id)?;
         self.catalog.remove(recording_id, RecordingState::Deleted)?;
-        // `i64::MIN`, because nothing of the recording remains.
-        self.on_truncated(recording_id, i64::MIN);
+        self.on_removed(recording_id, 0..i64::MAX, now);
         Ok(Some(self.delete_segments(requester, recording_id, &segments, None)))
     }
 
     /// Moves the start position of a recording to the base of a later segment.
-    pub(super) fn detach(&mut self, recording_id: i64, new_start: i64) -> Result<(), Refusal> {
+    pub(super) fn detach(
+        &mut self,
+        recording_id: i64,
+        new_start: i64,
+        now: Now,
+    ) -> Result<(), Refusal> {
         let recording = self.recording(recording_id)?;
         let layout = recording.layout();
         let stop = self.recorded_position(recording_id).unwrap_or(recording.stop_position);
@@ -369,6 +409,7 @@ impl Conductor {
             return Err(Refusal::generic(text));
         }
         self.catalog.update(recording_id, |it| it.start_position = new_start)?;
+        self.on_removed(recording_id, 0..new_start, now);
         Ok(())
     }
 
@@ -386,10 +427,11 @@ impl Conductor {
         requester: Requester,
         recording_id: i64,
         new_start: i64,
+        now: Now,
     ) -> Answer {
         self.recording(recording_id)?;
         self.check_no_deletion(recording_id)?;
-        self.detach(recording_id, new_start)?;
+        self.detach(recording_id, new_start, now)?;
         self.delete_detached(requester, recording_id)
     }
 
@@ -426,7 +468,7 @@ impl Conductor {
     }
 
     /// The position of the first frame in the first term of a segment.
-    fn first_frame(&self, recording: &Recording, base: i64) -> Result<i64, Refusal> {
+    pub(super) fn first_frame(&self, recording: &Recording, base: i64) -> Result<i64, Refusal> {
         let name = segment::file_name(recording.id, base);
         let file = self.store.files.open(&self.store.directory.join(name))?;
         // The shortest term has 64 KiB, so each term consists of whole chunks.
@@ -449,120 +491,4 @@ impl Conductor {
         }
         Err(Refusal::generic(format!("segment at {base} has no frame in its first term")))
     }
-
-    /// Moves all segments of the source recording to the front or end of the target recording, and
-    /// makes the source recording empty. Returns how many segments were moved.
-    pub(super) fn migrate(
-        &mut self,
-        requester: Requester,
-        source_id: i64,
-        target_id: i64,
-    ) -> Answer {
-        let source = self.recording(source_id)?.clone();
-        let target = self.recording(target_id)?.clone();
-        self.check_inactive(source_id)?;
-        self.check_no_deletion(source_id)?;
-        self.check_no_deletion(target_id)?;
-        let boundary = meeting_position(&source, &target)?;
-        let layout = source.layout();
-        if !layout.is_base(boundary) || !target.layout().is_base(boundary) {
-            let text = format!(
-                "the recordings meet at {boundary}, which is not a segment boundary in both"
-            );
-            return Err(Refusal::generic(text));
-        }
-        // The session id field of a frame contains the checksum of the payload, or the session id
-        // if the frame was recorded without a checksum. To recognise frames without a checksum,
-        // readers of the target need the session ids of all moved frames.
-        for session_id in
-            self.history.session_ids_of(source_id).into_iter().chain([source.session_id])
-        {
-            self.history.store_session_id(target_id, session_id)?;
-        }
-        let (mut base, end) = (layout.base(source.start_position), source.stop_position);
-        // From now on the target has files.
-        self.unwritten.take(target_id);
-        let mut moved = Vec::new();
-        while base < end {
-            if let Err(refusal) = self.move_segment(&source, &target, base) {
-                self.move_back(source_id, &target, &moved)?;
-                return Err(refusal);
-            }
-            moved.push(base);
-            base += layout.segment_length;
-        }
-        self.store.files.sync_directory(&self.store.directory)?;
-        self.catalog.update(target_id, |it| {
-            if it.start_position == source.stop_position {
-                it.start_position = source.start_position;
-            } else {
-                it.stop_position = source.stop_position;
-            }
-        })?;
-        // Without a write-ahead log, the catalog entries of target and source may become durable in
-        // any order. At least one entry must always cover the moved segments. So the target's entry
-        // is synced before the source's entry is changed.
-        if self.catalog_sync.is_sync_enabled() {
-            self.catalog.settle()?;
-        }
-        self.catalog.update(source_id, |it| it.stop_position = it.start_position)?;
-        let leftover_segments = self.segments(source_id)?;
-        self.delete_segments(requester, source_id, &leftover_segments, None);
-        Ok(Some(i64::try_from(moved.len()).unwrap_or(i64::MAX)))
-    }
-
-    /// Moves the segments of a failed migration back.
-    fn move_back(&self, source_id: i64, target: &Recording, moved: &[i64]) -> Result<(), Refusal> {
-        let (files, directory) = (&self.store.files, &self.store.directory);
-        let path = |id, base| directory.join(segment::file_name(id, base));
-        for base in moved {
-            files.rename(&path(target.id, *base), &path(source_id, *base))?;
-        }
-        files.sync_directory(directory)?;
-        // If the target ended with a full segment, an empty segment followed it. The migration has
-        // replaced that empty segment, so it is created again.
-        let (next, length) = (target.stop_position, target.layout().segment_length);
-        if moved.contains(&next) && next > target.start_position {
-            create_empty(&**files, directory, &path(target.id, next), length.cast_unsigned())?;
-        }
-        Ok(())
-    }
-
-    fn move_segment(
-        &self,
-        source: &Recording,
-        target: &Recording,
-        base: i64,
-    ) -> Result<(), Refusal> {
-        let path = |id| self.store.directory.join(segment::file_name(id, base));
-        let (from, to) = (path(source.id), path(target.id));
-        let files = &self.store.files;
-        match (files.entry(&from)?.is_some(), files.entry(&to)?.is_some()) {
-            (true, false) => Ok(files.rename(&from, &to)?),
-            // The target ends with a full segment, which is followed by an empty one.
-            (true, true) if base == target.stop_position => Ok(files.rename(&from, &to)?),
-            // An earlier migration failed after it had moved this segment, and has not moved it
-            // back. Checks that the segment belongs to the stream of the target.
-            (false, true) => self.first_frame(target, base).map(drop),
-            (true, true) => Err(Refusal::generic(format!("{} already exists", to.display()))),
-            (false, false) => Err(Refusal::generic(format!("{} is missing", from.display()))),
-        }
-    }
-}
-
-/// Checks that one recording continues the other. Returns the position at which they meet.
-fn meeting_position(source: &Recording, target: &Recording) -> Result<i64, Refusal> {
-    if !source.is_compatible(target) {
-        return Err(Refusal::generic(
-            "the recordings differ in segment length, term length, initial term id, stream id or \
-             mtu",
-        ));
-    }
-    if source.stop_position == target.start_position {
-        return Ok(target.start_position);
-    }
-    if source.start_position == target.stop_position {
-        return Ok(source.start_position);
-    }
-    Err(Refusal::generic("neither recording begins where the other one ends"))
 }

@@ -9,6 +9,7 @@
 
 use archive_client::secret::{Access, Admission, SECRET_CHALLENGE, Secret, TRUSTED_PRINCIPAL};
 use runtime::identity::{Identity, Role};
+use wire::archive::repair::{HolesRequest, ReadPieceRequest};
 use wire::archive::request::{
     ArchiveIdRequest, BoundedReplayRequest, FindLastMatchingRecordingRequest, KeepAliveRequest,
     ListRecordingRequest, ListRecordingSubscriptionsRequest, ListRecordingsForUriRequest,
@@ -19,16 +20,18 @@ use wire::message::Message as _;
 use wire::time::Now;
 
 /// The requests of clients that may only replay and list recordings.
-const READ_REQUESTS: [u16; 15] = [
+const READ_REQUESTS: [u16; 17] = [
     ArchiveIdRequest::TEMPLATE_ID,
     BoundedReplayRequest::TEMPLATE_ID,
     FindLastMatchingRecordingRequest::TEMPLATE_ID,
+    HolesRequest::TEMPLATE_ID,
     KeepAliveRequest::TEMPLATE_ID,
     ListRecordingRequest::TEMPLATE_ID,
     ListRecordingSubscriptionsRequest::TEMPLATE_ID,
     ListRecordingsForUriRequest::TEMPLATE_ID,
     ListRecordingsRequest::TEMPLATE_ID,
     MaxRecordedPositionRequest::TEMPLATE_ID,
+    ReadPieceRequest::TEMPLATE_ID,
     RecordingPositionRequest::TEMPLATE_ID,
     ReplayRequest::TEMPLATE_ID,
     ReplayTokenRequest::TEMPLATE_ID,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,22 +13,23 @@ use runtime::directory_owner::{DirectoryOwner, OwnerFiles};
 use runtime::files::{FileLock, Files, sync_or_write_again};
 use runtime::ports::Ports;
 use runtime::wal::WalFile;
-use wire::archive::catalog::RecordingState;
 use wire::archive::mark::{LINK_FILE_NAME, MARK_FILE_NAME};
 use wire::time::{EpochNanos, Nanos, Now};
 
 use crate::config::{Config, StorageConfig};
-use crate::files::catalog::{Catalog, CatalogError, FILE_NAME, Recording};
+use crate::files::catalog::{Catalog, CatalogError, FILE_NAME, NULL_VALUE, Recording};
 use crate::files::history::{self, History, HistoryRecords, RunInfo};
 use crate::files::inventory;
+use crate::files::kept::{self, Cut};
 use crate::files::mark_file::{self, MarkFile, MarkFileError};
 use crate::files::recovery::{
-    Corruption, End, EndedBy, Recovered, RecoveryError, drop_cache, make_durable, recover_after,
-    remove_spares,
+    Corruption, End, EndedBy, Found, Recovered, RecoveryError, check_open_end, drop_cache,
+    find_end, make_durable, remove_spares,
 };
 use crate::files::segment::{self, Segment};
 use crate::files::unwritten::UnwrittenRecordings;
 use crate::frames::header_checksums;
+use crate::frames::inspector::Inspector;
 use crate::recorder::writer::Store;
 
 /// The process that holds the lock of this file owns the directory.
@@ -70,20 +72,35 @@ pub struct Directory {
     /// Access to the segment files.
     pub store: Store,
     /// The catalog. Every recording has a stop position, unless it is marked
-    /// [`RecordingState::Invalid`]. [`Catalog::retired`] returns such recordings.
+    /// invalid. [`Catalog::retired`] returns such recordings.
     pub catalog: Catalog,
     /// Shows other processes that the archive is running.
     pub mark_file: MarkFile,
     /// Messages for the error log, about damage, repairs, and options that differ from the last
     /// start.
     pub findings: Vec<String>,
-    /// Corrupt recordings, which the catalog marks as invalid.
+    /// The first hole of each recording in which the start has found one.
     pub rotten: Vec<Corruption>,
+    /// What the start has found out about single recordings.
+    pub(crate) survey: Survey,
     /// New recordings that have no files yet.
     pub(crate) unwritten: UnwrittenRecordings,
     /// The file `archive.history`: options of the last start, and session ids of earlier images.
     pub(crate) history: History,
     pub(crate) lock: Box<dyn FileLock>,
+}
+
+/// What the start has found out about single recordings.
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// The recordings with holes, by id.
+    pub(crate) damaged: BTreeMap<i64, Found>,
+    /// Recording id and first position of segments that are missing or short.
+    pub(crate) incomplete: Vec<(i64, i64)>,
+    /// The recordings whose files may have old frames beyond their stop positions.
+    pub(crate) unchecked_tails: BTreeSet<i64>,
+    /// The truncations whose bytes are kept.
+    pub(crate) cuts: Vec<Cut>,
 }
 
 impl Directory {
@@ -116,7 +133,7 @@ impl Directory {
         let (mut catalog, mut findings) = open_catalog(&ports.files, storage)?;
         remove_spares(files, path).map_err(io_error)?;
         remove_segments(files, path, &catalog.deleted_ids()?).map_err(io_error)?;
-        header_checksums::remove_orphans(files, path).map_err(io_error)?;
+        let cuts = complete_cuts(files, path, &catalog).map_err(io_error)?;
         let mut records = HistoryRecords::read(files, path).map_err(io_error)?;
         let run = RunInfo::current(files, storage, now);
         findings.extend(records.last_run.and_then(|earlier| run.describe_changes(earlier)));
@@ -125,9 +142,12 @@ impl Directory {
         let segments = segment::list_all(files, path).map_err(io_error)?;
         let last_with_files = segments.last_key_value().map(|(id, _)| *id);
         let earlier = EarlierRecordings { files, directory: path, segments, ended_by };
-        let corruptions =
+        let mut survey =
             earlier.end_active(config, &mut catalog, &mut findings, &mut heartbeat, now)?;
         findings.extend(inventory::check(files, path, &mut catalog)?);
+        remove_orphans(files, path, &catalog).map_err(io_error)?;
+        survey.incomplete = inventory::incomplete(files, path, &catalog).map_err(io_error)?;
+        survey.cuts = cuts;
         if !run.are_recordings_durable(records.last_run, locked.earlier_start_ms) {
             sync_segments(files, path, &mut heartbeat).map_err(io_error)?;
             catalog.settle().map_err(io_error)?;
@@ -157,11 +177,49 @@ impl Directory {
             unwritten,
             mark_file: heartbeat.mark_file,
             findings,
-            rotten: corruptions,
+            rotten: survey.first_holes(),
+            survey,
             history,
             lock: locked.lock,
         })
     }
+}
+
+impl Survey {
+    fn first_holes(&self) -> Vec<Corruption> {
+        let first_holes = self.damaged.iter().filter_map(|(id, found)| {
+            let position = found.holes.first()?.start;
+            Some(Corruption { recording_id: *id, position, end: found.extent.end })
+        });
+        first_holes.collect()
+    }
+}
+
+/// Keeps the bytes of truncations that a crash may have interrupted. Returns all kept truncations.
+fn complete_cuts(files: &dyn Files, directory: &Path, catalog: &Catalog) -> io::Result<Vec<Cut>> {
+    let cuts = Cut::list(files, directory)?;
+    for cut in &cuts {
+        let recording = catalog.get(cut.recording_id);
+        if let Some(recording) = recording.filter(|it| it.stop_position == cut.from) {
+            cut.keep(files, directory, recording)?;
+        }
+    }
+    Ok(cuts)
+}
+
+/// Removes header checksums without a segment, unless a recording lacks that segment: they then
+/// prove the pieces that restore it.
+fn remove_orphans(files: &dyn Files, directory: &Path, catalog: &Catalog) -> io::Result<()> {
+    for (id, base) in header_checksums::orphans(files, directory)? {
+        let is_needed = catalog.get(id).is_some_and(|it| {
+            it.layout().base(it.start_position) <= base
+                && base.max(it.start_position) < it.stop_position
+        });
+        if !is_needed {
+            header_checksums::remove(files, directory, id, base)?;
+        }
+    }
+    Ok(())
 }
 
 /// Opens the catalog, with or without its write-ahead log. Also returns messages about repairs.
@@ -249,10 +307,8 @@ struct EarlierRecordings<'a> {
 }
 
 impl EarlierRecordings<'_> {
-    /// Ends every recording that was still active. Marks corrupt recordings as invalid, so that
-    /// the archive can start with the others. Adds a message for each corrupt or truncated
-    /// recording to `findings`. Returns the corruption of all invalid recordings, including those
-    /// that an earlier start has marked.
+    /// Ends every recording that was still active, and checks the open ends of others. Adds a
+    /// message for each corrupt or truncated recording to `findings`.
     fn end_active(
         &self,
         config: &Config,
@@ -260,69 +316,55 @@ impl EarlierRecordings<'_> {
         findings: &mut Vec<String>,
         heartbeat: &mut Heartbeat<'_>,
         now: Now,
-    ) -> Result<Vec<Corruption>, DirectoryError> {
-        let path = || self.directory.to_path_buf();
-        let active: Vec<Recording> =
-            catalog.iter_from(0).filter(|recording| recording.is_active()).cloned().collect();
-        let mut buffer = vec![0; usize::try_from(config.storage.file_io_max_length).unwrap_or(0)];
-        for recording in active {
-            match self.end_recording(&recording, config, &mut buffer, heartbeat) {
-                Ok(recovered) => {
-                    if matches!(recovered.end, End::Unsound | End::Torn) {
-                        let (id, end, stop) =
-                            (recording.id, recovered.end, recovered.stop_position);
-                        findings.push(format!("recording {id}: truncated at {stop} ({end:?})"));
-                    }
-                    catalog.update(recording.id, |it| {
-                        it.stop_position = recovered.stop_position;
-                        it.stop_timestamp = now.epoch_millis();
-                    })?;
-                }
-                Err(RecoveryError::Io { source, .. }) => {
-                    return Err(DirectoryError::Io { path: path(), source });
-                }
-                Err(error) => {
-                    findings.push(error.to_string());
-                    catalog.remove(recording.id, RecordingState::Invalid)?;
+    ) -> Result<Survey, DirectoryError> {
+        let io_error = |source| DirectoryError::Io { path: self.directory.to_path_buf(), source };
+        // Earlier versions marked an active recording as invalid if they found a hole in it.
+        let retired: Vec<_> = catalog.retired().filter(|it| it.is_active()).cloned().collect();
+        let mut revived = BTreeMap::new();
+        for recording in retired {
+            // How that run ended is unknown. A power cut explains more, so it is tried first.
+            for ended_by in [EndedBy::PowerCut, EndedBy::Kill] {
+                let (_, found) = self.find_end(&recording, config, ended_by).map_err(io_error)?;
+                heartbeat.beat();
+                if found.holes.first().is_some() {
+                    catalog.revive(recording.id, |_| {})?;
+                    revived.insert(recording.id, ended_by);
+                    break;
                 }
             }
         }
-        // A recording that was marked as invalid above, or at an earlier start, has no stop
-        // position and so still counts as active. Each start reports its corruption again.
-        let mut corruptions = Vec::new();
-        for recording in catalog.retired().filter(|recording| recording.is_active()) {
-            match self.find_corruption(recording, config, &mut buffer) {
-                Err(RecoveryError::Io { source, .. }) => {
-                    return Err(DirectoryError::Io { path: path(), source });
+        let unchecked_tails = catalog.iter_from(0).map(|it| it.id).collect();
+        let mut survey = Survey { unchecked_tails, ..Survey::default() };
+        let unfinished = catalog.iter_from(0).filter(|it| it.is_active() || it.has_open_end());
+        for recording in unfinished.cloned().collect::<Vec<_>>() {
+            let id = recording.id;
+            let found = if recording.is_active() {
+                let ended_by = revived.get(&id).copied().unwrap_or(self.ended_by);
+                let (Recovered { stop_position: stop, end, .. }, found) = self
+                    .end_recording(&recording, config, ended_by, heartbeat)
+                    .map_err(io_error)?;
+                if matches!(end, End::Unsound | End::Torn) {
+                    findings.push(format!("recording {id}: truncated at {stop} ({end:?})"));
                 }
-                Err(error) => corruptions.extend(error.corruption()),
-                Ok(corruption) => corruptions.push(corruption),
+                if !found.extent.is_open {
+                    survey.unchecked_tails.remove(&id);
+                }
+                found
+            } else {
+                check_open_end(&mut self.inspector(&recording, config)).map_err(io_error)?
+            };
+            let end = found.extent.end;
+            catalog.update(id, |it| {
+                it.stop_position = end;
+                it.stop_timestamp =
+                    if found.extent.is_open { NULL_VALUE } else { now.epoch_millis() };
+            })?;
+            if let Some(Range { start, .. }) = found.holes.first() {
+                findings.push(format!("recording {id} is corrupt at {start} (it ends at {end})"));
+                survey.damaged.insert(id, found);
             }
-            heartbeat.beat();
         }
-        Ok(corruptions)
-    }
-
-    /// Finds the corruption of a recording that is marked as invalid. Clients can truncate the
-    /// recording only if its corruption is reported.
-    ///
-    /// # Errors
-    /// A file cannot be read, or the corruption is of a kind that a power cut cannot cause. In the
-    /// second case, [`RecoveryError::corruption`] returns the corruption.
-    fn find_corruption(
-        &self,
-        recording: &Recording,
-        config: &Config,
-        buffer: &mut Vec<u8>,
-    ) -> Result<Corruption, RecoveryError> {
-        let position = self.recover(recording, config, EndedBy::PowerCut, buffer)?.stop_position;
-        // The first invalid or missing frame is at `position`. A search with `EndedBy::Kill` also
-        // looks for valid frames beyond `position`: they show how far the recording was written.
-        let end = match self.recover(recording, config, EndedBy::Kill, buffer) {
-            Ok(recovered) => recovered.stop_position,
-            Err(error) => error.corruption().ok_or(error)?.end,
-        };
-        Ok(Corruption { recording_id: recording.id, position, end: end.max(position) })
+        Ok(survey)
     }
 
     /// Finds the end of a recording, and removes everything after that end from the files.
@@ -330,46 +372,62 @@ impl EarlierRecordings<'_> {
         &self,
         recording: &Recording,
         config: &Config,
-        buffer: &mut Vec<u8>,
+        mut ended_by: EndedBy,
         heartbeat: &mut Heartbeat<'_>,
-    ) -> Result<Recovered, RecoveryError> {
-        let Self { files, directory, ended_by, .. } = *self;
+    ) -> io::Result<(Recovered, Found)> {
+        let Self { files, directory, .. } = *self;
+        let io_error = |error| match error {
+            RecoveryError::Io { source, .. } => source,
+            other => io::Error::other(other),
+        };
         let is_synced = config.storage.file_sync_level.kind().is_some();
         let segments = self.segments(recording);
         // If an earlier sync has failed, frames may be torn as after a power cut.
-        let ended_by = if is_synced {
-            drop_cache(files, directory, recording, segments, ended_by, buffer)?
-        } else {
-            ended_by
-        };
+        if is_synced {
+            let mut buffer = vec![0; read_length(config)];
+            ended_by = drop_cache(files, directory, recording, segments, ended_by, &mut buffer)
+                .map_err(io_error)?;
+        }
         heartbeat.beat();
-        let recovered = self.recover(recording, config, ended_by, buffer)?;
+        let (recovered, found) = self.find_end(recording, config, ended_by)?;
         heartbeat.beat();
-        recovered.apply(files, directory, recording)?;
+        // The bytes after an open end may belong to its last frame.
+        if !found.extent.is_open {
+            recovered.apply(files, directory, recording).map_err(io_error)?;
+        }
         if is_synced {
             let existing = segments.iter().filter(|it| !it.is_deleted).map(|it| it.base);
             let kept = existing.filter(|base| !recovered.beyond.contains(base));
             // Writes heartbeats between the syncs, because a recording may have thousands of
             // segments.
-            make_durable(files, directory, recording.id, kept.inspect(|_| heartbeat.beat()))?;
+            make_durable(files, directory, recording.id, kept.inspect(|_| heartbeat.beat()))
+                .map_err(io_error)?;
         }
-        Ok(recovered)
+        Ok((recovered, found))
     }
 
-    fn recover(
+    fn find_end(
         &self,
         recording: &Recording,
         config: &Config,
         ended_by: EndedBy,
-        buffer: &mut Vec<u8>,
-    ) -> Result<Recovered, RecoveryError> {
-        let (segments, checksum) = (self.segments(recording), config.storage.record_checksum);
-        recover_after(self.files, self.directory, recording, segments, checksum, ended_by, buffer)
+    ) -> io::Result<(Recovered, Found)> {
+        let inspector = self.inspector(recording, config);
+        find_end(self.files, self.directory, inspector, self.segments(recording), ended_by)
+    }
+
+    fn inspector<'a>(&'a self, recording: &'a Recording, config: &Config) -> Inspector<'a> {
+        let checksum = config.storage.record_checksum;
+        Inspector::new(self.files, self.directory, recording, checksum, read_length(config))
     }
 
     fn segments(&self, recording: &Recording) -> &[Segment] {
         self.segments.get(&recording.id).map_or(&[], Vec::as_slice)
     }
+}
+
+fn read_length(config: &Config) -> usize {
+    usize::try_from(config.storage.file_io_max_length).unwrap_or(0)
 }
 
 /// Makes all segments durable, because an earlier run may not have synced them. This run must not
@@ -402,6 +460,7 @@ fn remove_segments(files: &dyn Files, directory: &Path, ids: &BTreeSet<i64>) -> 
 /// Deletes the catalog, the segments and the history, but not the lock file and the mark file.
 fn delete_recordings(files: &dyn Files, directory: &Path) -> io::Result<()> {
     WalFile::remove_log(files, &directory.join(FILE_NAME))?;
+    files.remove_tree(&directory.join(kept::FOLDER_NAME))?;
     for entry in files.list(directory)? {
         let name = entry.name.strip_suffix(".sum").unwrap_or(&entry.name);
         let is_segment = segment::parse_name(name).is_some();
@@ -416,10 +475,8 @@ fn delete_recordings(files: &dyn Files, directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::config::SyncLevel;
-    use crate::files::catalog::NULL_VALUE;
     use crate::frames::frame::test_frame;
     use crate::testing::{DIRECTORY, Disk};
-    use runtime::files::SyncKind;
     use std::cell::Cell;
 
     fn config() -> Config {
@@ -497,25 +554,23 @@ mod tests {
     }
 
     #[test]
-    fn only_the_recording_that_lacks_a_segment_is_marked_invalid() {
+    fn a_recording_that_lacks_segments_stays_valid_with_a_hole() {
         let disk = Disk::new();
         let mut directory = open(&disk).unwrap();
         for _ in 0..2 {
             directory.catalog.add(recording()).unwrap();
         }
         drop(directory);
-        // The segments at 0 and 65536 are missing. The search begins at the highest segment, so it
-        // reports the one at 65536.
         disk.write("0-131072.rec", 0, &[0; 65_536]);
         let directory = open(&disk).unwrap();
-        assert_eq!(directory.findings, ["recording 0: segment at 65536 is missing"]);
-        assert!(directory.catalog.get(0).is_none());
+        assert_eq!(directory.findings[0], "recording 0 is corrupt at 0 (it ends at 131072)");
+        assert_eq!(directory.catalog.get(0).unwrap().stop_position, 131_072);
         assert_eq!(directory.catalog.get(1).unwrap().stop_position, 0);
     }
 
     #[test]
-    fn a_corrupt_recording_is_reported_at_each_start() {
-        let mut disk = Disk::new();
+    fn a_start_reports_a_hole_and_erases_nothing() {
+        let disk = Disk::new();
         let mut directory = open(&disk).unwrap();
         directory.catalog.add(recording()).unwrap();
         drop(directory);
@@ -524,15 +579,11 @@ mod tests {
         // The term offset in the header of the second frame.
         disk.write("0-0.rec", 64 + 8, &[0xff]);
         let corruption = Corruption { recording_id: 0, position: 64, end: 192 };
-        // The host has not restarted, so a power cut cannot explain the invalid frame. The archive
-        // therefore does not truncate the recording, but marks it as invalid.
-        assert_eq!(open(&disk).unwrap().rotten, [corruption]);
-        assert_eq!(open(&disk).unwrap().rotten, [corruption]);
-        let path = Path::new(DIRECTORY);
-        disk.files().open(&path.join("0-0.rec")).unwrap().sync(SyncKind::All).unwrap();
-        disk.files().sync_directory(path).unwrap();
-        disk.cut_power();
-        assert_eq!(open(&disk).unwrap().rotten, [corruption]);
+        let before = disk.read("0-0.rec");
+        let directory = open(&disk).unwrap();
+        assert_eq!(directory.rotten, [corruption]);
+        assert_eq!(directory.catalog.get(0).unwrap().stop_position, 192);
+        assert!(disk.read("0-0.rec").starts_with(&before));
     }
 
     #[test]

@@ -52,6 +52,32 @@ pub(crate) fn check(
     Ok(inventory.findings)
 }
 
+/// For each recording that has one, its id and the first position of its first segment that is
+/// missing or shorter than the recording needs.
+///
+/// # Errors
+/// The directory cannot be listed.
+pub(crate) fn incomplete(
+    files: &dyn Files,
+    directory: &Path,
+    catalog: &Catalog,
+) -> io::Result<Vec<(i64, i64)>> {
+    let all = segment::list_all(files, directory)?;
+    let first_incomplete = |recording: &Recording| {
+        let (layout, stop) = (recording.layout(), recording.stop_position);
+        let mut position = recording.start_position;
+        for segment in all.get(&recording.id).into_iter().flatten() {
+            let end = stop.min(segment.base.saturating_add(layout.segment_length));
+            let is_complete = end <= segment.base.saturating_add_unsigned(segment.length);
+            if segment.base == layout.base(position) && !segment.is_deleted && is_complete {
+                position = end;
+            }
+        }
+        (position < stop).then_some((recording.id, position))
+    };
+    Ok(catalog.iter_from(0).filter_map(first_incomplete).collect())
+}
+
 struct Inventory<'a> {
     files: &'a dyn Files,
     directory: &'a Path,

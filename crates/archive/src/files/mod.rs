@@ -4,6 +4,7 @@ pub mod catalog;
 pub mod directory;
 pub(crate) mod history;
 pub(crate) mod inventory;
+pub(crate) mod kept;
 pub mod mark_file;
 pub mod recovery;
 pub mod segment;

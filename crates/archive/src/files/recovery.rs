@@ -10,17 +10,17 @@
 //! because [the writer](crate::writer) writes the length of its first frame last. So all frames
 //! that are found are complete.
 //!
-//! After a power cut a frame may be torn. A frame with a checksum is removed if the checksum is
-//! wrong. A frame without a checksum is removed if it is the last frame, contains a page of zeros,
-//! and is not known to be synced.
+//! After a power cut a frame is torn if it lies above the stored synced position, and one of its
+//! sectors was never written. A frame without a checksum is torn if it is the last frame, contains
+//! a page of zeros, and is not known to be synced. The recording ends before a torn frame.
 //!
 //! After a failed sync, reads may return frames from the page cache that are not on the disk. So if
 //! syncs are enabled, the archive syncs the segments again and drops their cached pages before the
 //! search.
 //!
 //! These are the states that a crash can leave, and where the recording then ends. A spare is the
-//! next segment while it is being prepared under another name (see [`segment::spare_name`]). A hole
-//! is a range whose frames were written, but are lost.
+//! next segment while it is being prepared under another name (see [`segment::spare_name`]). A gap
+//! is a range whose frames were written, but have not reached the disk.
 //!
 //! | crash | state | end of the recording |
 //! |---|---|---|
@@ -30,16 +30,15 @@
 //! | before the first write to a segment | it is empty | its base, or the start position |
 //! | kill while writing a block | complete frames | the last frame |
 //! | power cut while writing a block | complete frames, then a torn one | the last complete frame |
-//! | power cut, blocks not synced | holes in one or more segments | the first hole |
-//! | power cut, full segment not synced | a hole, then an empty segment | the hole |
+//! | power cut, blocks not synced | gaps in one or more segments | the first gap |
+//! | power cut, full segment not synced | a gap, then an empty segment | the gap |
 //! | during this recovery | one of the states above | the same as without this crash |
 //!
-//! Three kinds of damage do not count as the result of a crash: a missing segment below the last
-//! one, an invalid frame that is known to be synced, and, after a kill, an invalid frame header
-//! before valid frames. The recording is then corrupt, and the archive marks it as invalid in the
-//! catalog.
+//! Every other invalid frame belongs to a hole. The recording keeps its holes and all that follows
+//! them.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use runtime::files::{
@@ -47,16 +46,16 @@ use runtime::files::{
 };
 
 use crate::files::catalog::Recording;
-use crate::files::history;
 use crate::files::segment::{self, Segment};
 use crate::frames::checksum::Checksum;
-use crate::frames::header_checksums::{self, ChecksumReader};
-use crate::frames::payload::{FileWindow, PayloadCheck};
-use scan::{Scan, Scanner};
+use crate::frames::header_checksums;
+use crate::frames::inspector::Inspector;
+use crate::holes::{self, Extent, Ranges};
+use scan::Scanner;
 
-/// Number of bytes of full segments that are checked for holes if no `.rec.sum` file shows what was
+/// Number of bytes of full segments that are checked for gaps if no `.rec.sum` file shows what was
 /// synced. It is meant to exceed the amount of dirty data in a host's page cache.
-const HOLE_SEARCH_LENGTH: i64 = 256 << 20;
+const GAP_SEARCH_LENGTH: i64 = 256 << 20;
 
 /// Why the end of a recording cannot be found.
 #[derive(Debug, thiserror::Error)]
@@ -71,12 +70,10 @@ pub enum RecoveryError {
         /// Position up to which the recording was written, at least.
         end: i64,
     },
-    /// Synced frames are missing or damaged, or valid frames follow an invalid one after a kill. No
-    /// crash can cause this.
+    /// Frames are missing or damaged in a way that no crash can cause.
     #[error(
         "recording {recording_id} is corrupt at {position}, although it was written up to \
-         {synced}: it is marked invalid until it is truncated there (other repairs: \
-         docs/operating/repair.md)"
+         {synced} (see docs/operating/repair.md)"
     )]
     Rotten {
         /// The recording.
@@ -161,12 +158,20 @@ pub struct Recovered {
     pub beyond: Vec<i64>,
 }
 
+/// The holes in the last part of a recording.
+pub(crate) struct Found {
+    pub(crate) holes: Ranges,
+    /// The position from which the recording was searched up to its end.
+    pub(crate) searched_from: i64,
+    pub(crate) extent: Extent,
+}
+
 /// Finds the end of `recording`, whose last frames a power cut may have torn. `checksum` is the
-/// algorithm to try first. `buffer` is scratch memory. Its length determines how many bytes are
-/// read at a time.
+/// algorithm to try first. The length of `buffer` determines how many bytes are read at a time.
 ///
 /// # Errors
-/// See [`RecoveryError`].
+/// See [`RecoveryError`]. A hole in the part that is read is an error too.
+#[allow(clippy::ptr_arg)] // Programs rely on this signature.
 pub fn recover(
     files: &dyn Files,
     directory: &Path,
@@ -175,9 +180,17 @@ pub fn recover(
     buffer: &mut Vec<u8>,
 ) -> Result<Recovered, RecoveryError> {
     let recording_id = recording.id;
-    let segments = segment::list(files, directory, recording_id)
-        .map_err(|source| RecoveryError::Io { recording_id, source })?;
-    recover_after(files, directory, recording, &segments, checksum, EndedBy::PowerCut, buffer)
+    let io_error = |source| RecoveryError::Io { recording_id, source };
+    let segments = segment::list(files, directory, recording_id).map_err(io_error)?;
+    let inspector = Inspector::new(files, directory, recording, checksum, buffer.len());
+    let (recovered, found) =
+        find_end(files, directory, inspector, &segments, EndedBy::PowerCut).map_err(io_error)?;
+    let Some(Range { start: position, .. }) = found.holes.first() else { return Ok(recovered) };
+    let (base, end) = (recording.layout().base(position), recovered.stop_position);
+    if segments.iter().any(|it| it.base == base && !it.is_deleted) {
+        return Err(RecoveryError::Rotten { recording_id, position, synced: end, end });
+    }
+    Err(RecoveryError::MissingSegment { recording_id, base, end })
 }
 
 /// The kind of crash that may have ended the previous run of an archive.
@@ -211,7 +224,7 @@ pub(crate) fn drop_cache(
     let io_error = |source| RecoveryError::Io { recording_id, source };
     let mut checked_length = 0;
     for segment in segments.iter().rev().filter(|it| !it.is_deleted) {
-        if checked_length >= HOLE_SEARCH_LENGTH {
+        if checked_length >= GAP_SEARCH_LENGTH {
             break;
         }
         let name = segment::file_name(recording_id, segment.base);
@@ -250,112 +263,97 @@ pub(crate) fn drop_cache(
     Ok(ended_by)
 }
 
-/// The CRC-32C of a file from an offset to its end.
-fn checksum_from(file: &dyn File, mut offset: u64, buffer: &mut [u8]) -> io::Result<u32> {
-    let mut checksum = 0;
-    loop {
-        let count = file.read_at(buffer, offset)?;
-        if count == 0 {
-            return Ok(checksum);
+/// The CRC-32C of a file from an offset to its end. Skips parts that cannot be read.
+fn checksum_from(file: &dyn File, from: u64, buffer: &mut [u8]) -> io::Result<u32> {
+    let (mut checksum, length, step) = (0, file.length()?, buffer.len().max(1));
+    for offset in (from..length).step_by(step) {
+        let count = buffer.len().min(usize::try_from(length - offset).unwrap_or(usize::MAX));
+        if (0..2).any(|_| read_exact_at(file, &mut buffer[..count], offset).is_ok()) {
+            checksum = crc32c::crc32c_append(checksum, &buffer[..count]);
         }
-        checksum = crc32c::crc32c_append(checksum, &buffer[..count]);
-        offset += count as u64;
     }
+    Ok(checksum)
 }
 
-/// Like [`recover`], if it is known how the previous run ended. `segments` are all segments of the
-/// recording, lowest first.
-pub(crate) fn recover_after(
+/// Finds the end of the recording of `inspector`, and the holes in the part that has to be read for
+/// that. `segments` are all segments of the recording, lowest first.
+pub(crate) fn find_end(
     files: &dyn Files,
     directory: &Path,
-    recording: &Recording,
+    mut inspector: Inspector<'_>,
     segments: &[Segment],
-    checksum: Option<Checksum>,
     ended_by: EndedBy,
-    buffer: &mut Vec<u8>,
-) -> Result<Recovered, RecoveryError> {
-    let recording_id = recording.id;
-    let io_error = |source| RecoveryError::Io { recording_id, source };
-    let mut check = PayloadCheck::new(recording, checksum);
-    let session_ids = history::read_session_ids(files, directory, recording_id);
-    check.add_session_ids(&session_ids.map_err(io_error)?);
-    let layout = recording.layout();
-    let lowest = layout.base(recording.start_position);
-    let is_in_recording =
-        |it: &&Segment| !it.is_deleted && it.base >= lowest && layout.is_base(it.base);
-    let mut segments: Vec<Segment> = segments.iter().filter(is_in_recording).copied().collect();
-    let mut recovered: Option<Recovered> = None;
-    // `above` has the bases of the segments checked so far, highest first. `end_above` is the `End`
-    // of the lowest of these segments. `checked_length` is the number of bytes checked.
-    let (mut above, mut end_above, mut checked_length) = (Vec::new(), End::Empty, 0);
-    // The search goes from the highest segment down. The recording ends after the last frame of the
-    // highest segment that has frames. But if a lower segment has a hole, the recording ends there.
-    while let Some(segment) = segments.pop() {
-        let from = recording.start_position.max(segment.base);
-        let path = directory.join(segment::file_name(recording_id, segment.base));
-        let file = files.open(&path).map_err(io_error)?;
-        let checksums = ChecksumReader::open(files, directory, recording_id, segment.base);
-        let checksums = checksums.map_err(io_error)?;
-        // Unlike `scanner.synced()` below, this position is known even if the header checksums are
-        // outdated.
-        let stored_synced_position =
-            header_checksums::synced_position(files, directory, recording_id, segment.base)
-                .map_err(io_error)?;
-        let window = FileWindow::new(&*file, segment.length, std::mem::take(buffer));
-        let mut scanner =
-            Scanner::new(recording, segment, window, checksums, stored_synced_position, ended_by);
-        let scan = scanner.scan_with_retry(from, &mut check).map_err(io_error)?;
-        // The end of the frames in the higher segments. If those have no frames, this is the base
-        // of the current segment.
-        let end_of_higher_frames =
-            recovered.as_ref().map_or(segment.base, |result| result.stop_position);
-        let (synced, position) = (scanner.synced(), scan.position);
-        // A kill never leaves valid frames after an invalid header: if there are any, the header is
-        // corrupt.
-        let may_be_corrupt = ended_by == EndedBy::Kill && scan.end == End::Unsound;
-        if position < synced || may_be_corrupt {
-            let later_end = scanner.end_of_later_frames(position, &mut check).map_err(io_error)?;
-            if position < synced.max(later_end) {
-                *buffer = scanner.into_buffer();
-                // The recording was written at least up to this position.
-                let synced = if position < synced { synced } else { later_end };
-                let end = end_of_higher_frames.max(later_end);
-                return Err(RecoveryError::Rotten { recording_id, position, synced, end });
-            }
+) -> io::Result<(Recovered, Found)> {
+    let recording = inspector.recording;
+    let (layout, start) = (recording.layout(), recording.start_position);
+    let (lowest, length) = (layout.base(start), layout.segment_length);
+    let existing = segments.iter().filter(|it| !it.is_deleted).map(|it| it.base);
+    let existing: Vec<i64> = existing.filter(|it| *it >= lowest && layout.is_base(*it)).collect();
+    let highest = highest_base(&mut inspector, existing.last().copied().unwrap_or(lowest))?;
+    // If a part of a segment is known to be synced, all lower segments are synced too. Otherwise
+    // lower segments are read: at least one, and more until `GAP_SEARCH_LENGTH` bytes are read.
+    let (mut base, mut synced, mut has_synced_positions) = (highest, start, false);
+    loop {
+        let stored = inspector.segment(base)?.synced();
+        has_synced_positions |= stored.is_some();
+        if let Some(stored) = stored.filter(|stored| *stored > base) {
+            synced = stored.min(base + length);
+            break;
         }
-        *buffer = scanner.into_buffer();
-        let Scan { position, end } = scan;
-        if recovered.is_none() && (position > from || segment.base == lowest) {
-            let mut beyond = above.clone();
-            // If this segment is full, the recording ends at the base of the next segment. If the
-            // next segment exists, it is taken off the list of segments to remove: `apply` only
-            // zeroes it. The result then reports the `End` of that segment, not `End::Full`.
-            let is_kept = end == End::Full && beyond.pop().is_some();
-            let end = if is_kept { end_above } else { end };
-            recovered = Some(Recovered { stop_position: position, end, beyond });
-        } else if recovered.is_some() && end != End::Full {
-            // This segment has a hole: the recording ends here, and all later segments are removed.
-            recovered = Some(Recovered { stop_position: position, end, beyond: above.clone() });
+        if base == lowest || base < highest && highest + length - base >= GAP_SEARCH_LENGTH {
+            break;
         }
-        checked_length += layout.segment_length;
-        // If a part of this segment is known to be synced, all lower segments are synced too, and
-        // have no holes. Otherwise lower segments are checked too: at least one, and more until
-        // `HOLE_SEARCH_LENGTH` bytes are checked.
-        let is_search_complete =
-            synced > segment.base || (!above.is_empty() && checked_length >= HOLE_SEARCH_LENGTH);
-        if let Some(result) = recovered.take_if(|_| segment.base == lowest || is_search_complete) {
-            return Ok(result);
-        }
-        let below = segment.base - layout.segment_length;
-        if segments.last().map(|it| it.base) != Some(below) {
-            let end = recovered.map_or(segment.base, |result| result.stop_position);
-            return Err(RecoveryError::MissingSegment { recording_id, base: below, end });
-        }
-        above.push(segment.base);
-        end_above = end;
+        base -= length;
     }
-    // The recording has no segment.
-    Ok(Recovered { stop_position: recording.start_position, end: End::Empty, beyond: above })
+    let limit = highest + length;
+    let mut scanner = Scanner { inspector, ended_by, synced, has_synced_positions, limit };
+    let mut scan = scanner.scan(base.max(start))?;
+    // Without a frame in this segment, the recording may end in a lower one.
+    while scan.position == base && base > lowest {
+        base -= length;
+        scan = scanner.scan(base.max(start))?;
+    }
+    // Unlike `synced`, this position is known even if the header checksums are outdated.
+    if let Some(last) = scan.suspect
+        && header_checksums::synced_position(files, directory, recording.id, layout.base(last))?
+            < Some(scan.position)
+    {
+        (scan.position, scan.end) = (last, End::Torn);
+    }
+    let (stop_position, last_base) = (scan.position, layout.base(scan.position));
+    let is_full = stop_position == last_base && start < last_base && !existing.contains(&last_base);
+    let end = if is_full { End::Full } else { scan.end };
+    let beyond = existing.iter().rev().copied().filter(|it| *it > last_base).collect();
+    let extent = Extent { end: stop_position, is_open: scan.is_end_open };
+    let found = Found { holes: scan.holes, searched_from: base.max(start), extent };
+    Ok((Recovered { stop_position, end, beyond }, found))
+}
+
+/// The base position of the highest segment that was written. Header checksums show segments that
+/// are missing above `existing`, unless other software has written the recording since.
+fn highest_base(inspector: &mut Inspector<'_>, existing: i64) -> io::Result<i64> {
+    let mut highest = existing;
+    if !inspector.segment(existing)?.are_checksums_outdated {
+        loop {
+            let next = inspector.segment_end(highest);
+            if inspector.segment(next)?.synced() <= Some(next) {
+                break;
+            }
+            highest = next;
+        }
+    }
+    Ok(highest)
+}
+
+/// Finds the holes in the last segment of a recording with an open end. If its last frame was
+/// repaired, the end of that frame is the end of the recording.
+pub(crate) fn check_open_end(inspector: &mut Inspector<'_>) -> io::Result<Found> {
+    let Recording { start_position, stop_position: stop, .. } = *inspector.recording;
+    let searched_from = inspector.recording.layout().base(stop - 1).max(start_position);
+    let mut holes = Ranges::default();
+    let end = holes::search(inspector, &mut holes, searched_from..stop, i64::MAX)?;
+    let extent = Extent { end, is_open: holes.has_any_beyond(stop - 1) };
+    Ok(Found { holes, searched_from, extent })
 }
 
 impl Recovered {
@@ -387,18 +385,20 @@ impl Recovered {
         let base = layout.base(self.stop_position);
         let length = layout.segment_length.cast_unsigned();
         let path = directory.join(segment::file_name(recording.id, base));
-        if files.entry(&path).map_err(io_error)?.is_none() {
+        let Some(entry) = files.entry(&path).map_err(io_error)? else {
             if self.end == End::Full {
                 create_empty(files, directory, &path, length).map_err(io_error)?;
             }
             return Ok(!self.beyond.is_empty());
-        }
+        };
         let offset = layout.offset(self.stop_position);
         // The header checksums are truncated before their segment. Once the segment has changed,
         // they may seem outdated, and `truncate` would skip them.
         header_checksums::truncate(files, directory, recording.id, base, self.stop_position, None)
             .map_err(io_error)?;
-        let changed = zero_tail(files, &path, offset, length).map_err(io_error)?;
+        // Zeros in place of lost bytes would hide the hole, if its frames have no checksums.
+        let changed =
+            entry.length >= offset && zero_tail(files, &path, offset, length).map_err(io_error)?;
         Ok(changed || !self.beyond.is_empty())
     }
 }
@@ -467,8 +467,8 @@ pub(crate) fn zero_tail(
     let mut at = offset;
     while at < old_length.min(length) {
         let count = (old_length.min(length) - at).min(chunk.len() as u64) as usize;
-        read_exact_at(&*file, &mut chunk[..count], at)?;
-        if chunk[..count].iter().any(|&byte| byte != 0) {
+        let is_unreadable = read_exact_at(&*file, &mut chunk[..count], at).is_err();
+        if is_unreadable || chunk[..count].iter().any(|&byte| byte != 0) {
             file.set_length(offset)?;
             file.set_length(length)?;
             file.sync(SyncKind::All)?;

@@ -44,6 +44,14 @@ impl Checksum {
         }
     }
 
+    /// The generator polynomial, with its bits in reverse order.
+    pub(crate) const fn polynomial(self) -> u32 {
+        match self {
+            Self::Crc32 => 0xedb8_8320,
+            Self::Crc32c => 0x82f6_3b78,
+        }
+    }
+
     /// The checksum of `bytes`, as it is stored.
     #[must_use]
     pub fn compute(self, bytes: &[u8]) -> i32 {

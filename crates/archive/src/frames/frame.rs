@@ -139,6 +139,18 @@ pub(crate) fn store_checksums(block: &mut [u8], checksum: Checksum) {
     }
 }
 
+/// Writes the field of a header that has the session id, or the checksum of the payload.
+pub(crate) fn set_session_id(header: &mut [u8], value: i32) {
+    header[SESSION_ID_OFFSET..][..4].copy_from_slice(&value.to_le_bytes());
+}
+
+/// Writes the fields of a header that say where its frame belongs.
+pub(crate) fn set_location(header: &mut [u8], location: FrameLocation) {
+    header[TERM_OFFSET_OFFSET..][..4].copy_from_slice(&location.term_offset.to_le_bytes());
+    header[STREAM_ID_OFFSET..][..4].copy_from_slice(&location.stream_id.to_le_bytes());
+    header[TERM_ID_OFFSET..][..4].copy_from_slice(&location.term_id.to_le_bytes());
+}
+
 /// Writes a data frame for tests.
 #[cfg(test)]
 pub(crate) fn test_frame(location: FrameLocation, session_id: i32, payload: &[u8]) -> Vec<u8> {

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! The recording is synced at least up to the synced position. A damaged frame below this position
-//! is corrupt. A damaged frame above it may have been torn by a power cut.
+//! is corrupt. A frame above it that lacks a sector may have been torn by a power cut.
 //!
 //! The checksum of a header is the CRC-32C of recording id, position and the 32 bytes of the header
 //! as they are stored. So it does not match a frame of another recording or position. The checksum
@@ -30,6 +30,7 @@
 //! If a segment was modified more than 10 s after this file, the segment was written without the
 //! option or by other software. The checksums are then outdated, and are ignored.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,7 +48,7 @@ const LENGTH_RATIO: u64 = 8;
 /// Maximum time in nanoseconds from the last change of a `.sum` file to the last change of its
 /// segment. The archive writes the checksums of a block right after the block, so a longer time
 /// means that the segment was written without checksums.
-const MODIFICATION_TOLERANCE_NS: i64 = 10_000_000_000;
+pub(crate) const MODIFICATION_TOLERANCE_NS: i64 = 10_000_000_000;
 
 /// Path of the file with the header checksums of a segment. Here and below, `id` is the id of the
 /// recording, and `base` is the first position of the segment.
@@ -115,6 +116,20 @@ impl ChecksumWriter {
         Ok(writer)
     }
 
+    /// Opens or creates the file of a segment to replace single checksums, and raises its synced
+    /// position to `synced`. The file then counts as written now.
+    pub(crate) fn reopen(
+        files: &dyn Files,
+        directory: &Path,
+        id: i64,
+        base: i64,
+        synced: i64,
+    ) -> io::Result<Self> {
+        let synced = synced_position(files, directory, id, base)?.unwrap_or(base).max(synced);
+        let file = store_synced_position(files, directory, id, base, synced)?;
+        Ok(Self { file, id, base, scratch: Vec::new() })
+    }
+
     /// Adds the header checksums of a block. `stored` are its bytes in the segment, from `offset`
     /// on.
     pub(crate) fn append(&mut self, stored: &[u8], offset: u64) -> io::Result<()> {
@@ -167,27 +182,57 @@ impl ChecksumReader {
         id: i64,
         base: i64,
     ) -> io::Result<Option<Self>> {
-        let (path, segment) = (path(directory, id, base), segment::file_name(id, base));
-        let segment = directory.join(segment);
-        if files.entry(&path)?.is_none() || files.entry(&segment)?.is_none() {
+        let segment = directory.join(segment::file_name(id, base));
+        if files.entry(&segment)?.is_none() {
             return Ok(None);
         }
-        let (file, segment) = (files.open(&path)?, files.open(&segment)?);
-        if segment.modified()?.0 > file.modified()?.0.saturating_add(MODIFICATION_TOLERANCE_NS) {
+        match Self::open_even_outdated(files, directory, id, base)? {
+            Some(reader) if !reader.is_outdated(&*files.open(&segment)?)? => Ok(Some(reader)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Opens the header checksums of a segment, even if they are outdated or the segment is
+    /// missing. `None` if they do not exist.
+    pub(crate) fn open_even_outdated(
+        files: &dyn Files,
+        directory: &Path,
+        id: i64,
+        base: i64,
+    ) -> io::Result<Option<Self>> {
+        let path = path(directory, id, base);
+        if files.entry(&path)?.is_none() {
             return Ok(None);
         }
+        let file = files.open(&path)?;
         let synced = read_synced(&*file, id, base)?;
         Ok(Some(Self { file, id, base, synced, loaded: Vec::new(), loaded_from: base }))
     }
 
-    /// Loads the checksums for `length` bytes of the segment, from `position` on.
+    /// Whether the segment was written later than its checksums.
+    pub(crate) fn is_outdated(&self, segment: &dyn File) -> io::Result<bool> {
+        let limit = self.file.modified()?.0.saturating_add(MODIFICATION_TOLERANCE_NS);
+        Ok(segment.modified()?.0 > limit)
+    }
+
+    /// The position at which the stored checksums end.
+    pub(crate) fn end(&self) -> io::Result<i64> {
+        let length = self.file.length()?.saturating_sub(CHECKSUMS_OFFSET);
+        Ok(self.base.saturating_add_unsigned(length.saturating_mul(LENGTH_RATIO)))
+    }
+
+    /// Loads the checksums for `length` bytes of the segment, from `position` on. Checksums that
+    /// cannot be read in two attempts are unknown.
     pub(crate) fn load(&mut self, position: i64, length: usize) -> io::Result<()> {
         let at = CHECKSUMS_OFFSET + (position - self.base).cast_unsigned() / LENGTH_RATIO;
         let available = self.file.length()?.saturating_sub(at);
         let needed = (length as u64).div_ceil(LENGTH_RATIO).min(available);
         self.loaded.resize(usize::try_from(needed).unwrap_or(0), 0);
         self.loaded_from = position;
-        read_exact_at(&*self.file, &mut self.loaded, at)
+        if (0..2).all(|_| read_exact_at(&*self.file, &mut self.loaded, at).is_err()) {
+            self.loaded.clear();
+        }
+        Ok(())
     }
 
     /// Whether the header of the frame at `position` matches its checksum. Also true if the header
@@ -286,17 +331,17 @@ pub(crate) fn remove(files: &dyn Files, directory: &Path, id: i64, base: i64) ->
     if files.entry(&path)?.is_some() { files.remove(&path) } else { Ok(()) }
 }
 
-/// Removes header checksums whose segments do not exist.
-pub(crate) fn remove_orphans(files: &dyn Files, directory: &Path) -> io::Result<()> {
-    for entry in files.list(directory)? {
-        let segment_name = entry.name.strip_suffix(".sum").and_then(segment::parse_name);
-        if let Some(segment::Name::Segment(id, base)) = segment_name
-            && files.entry(&directory.join(segment::file_name(id, base)))?.is_none()
-        {
-            files.remove(&directory.join(&entry.name))?;
-        }
-    }
-    Ok(())
+/// Recording id and base position of the header checksums whose segments do not exist.
+pub(crate) fn orphans(files: &dyn Files, directory: &Path) -> io::Result<Vec<(i64, i64)>> {
+    let entries = files.list(directory)?;
+    let names: BTreeSet<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
+    let segments = names.iter().filter_map(|name| name.strip_suffix(".sum"));
+    let missing = segments.filter(|name| !names.contains(name)).filter_map(segment::parse_name);
+    let ids = missing.filter_map(|name| match name {
+        segment::Name::Segment(id, base) => Some((id, base)),
+        _ => None,
+    });
+    Ok(ids.collect())
 }
 
 #[cfg(test)]
@@ -385,15 +430,14 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_frame_counts_as_corrupt_below_the_synced_position_and_as_torn_above() {
+    fn a_sector_of_zeros_is_a_hole_below_the_synced_position_and_torn_above() {
         // The frames below position 6,144 are synced. `expected` is the stop position after the
         // recovery, or `None` if the recovery reports corruption.
         for (frame, expected) in [(3 * 1_024, None), (7 * 1_024, Some(7 * 1_024))] {
-            // Damages one byte of the payload, which begins at offset 32 of the frame.
-            for offset in [71, 100] {
+            for offset in [0, 512] {
                 let disk = Disk::new();
                 write(&disk, 0);
-                disk.write("0-0.rec", frame + offset, &[0xee]);
+                disk.write("0-0.rec", frame + offset, &[0; 512]);
                 let (files, directory) = (disk.files(), Path::new(DIRECTORY));
                 let mut buffer = vec![0; 4_096];
                 let checksum = Some(Checksum::Crc32c);
@@ -401,7 +445,7 @@ mod tests {
                 match result {
                     Ok(recovered) => assert_eq!(Some(recovered.stop_position), expected),
                     Err(RecoveryError::Rotten { position, synced, .. }) => {
-                        assert_eq!((expected, position, synced), (None, 3 * 1_024, 6 * 1_024));
+                        assert_eq!((expected, position, synced), (None, 3 * 1_024, 8 * 1_024));
                     }
                     Err(error) => panic!("{error}"),
                 }

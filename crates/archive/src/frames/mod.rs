@@ -3,4 +3,5 @@
 pub mod checksum;
 pub(crate) mod frame;
 pub(crate) mod header_checksums;
+pub(crate) mod inspector;
 pub(crate) mod payload;

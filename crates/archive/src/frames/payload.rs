@@ -16,7 +16,7 @@ use runtime::files::{File, read_exact_at};
 
 use crate::files::catalog::Recording;
 use crate::frames::checksum::Checksum;
-use crate::frames::frame::{HEADER_LENGTH, Header, is_intact};
+use crate::frames::frame::{HEADER_LENGTH, Header, SESSION_ID_OFFSET, is_intact};
 
 /// Size in bytes of the unit in which a disk writes.
 pub(crate) const SECTOR: u64 = 512;
@@ -60,6 +60,10 @@ impl PayloadCheck {
     /// Adds session ids of earlier images of the recording.
     pub(crate) fn add_session_ids(&mut self, session_ids: &[i32]) {
         self.session_ids.extend_from_slice(session_ids);
+    }
+
+    pub(crate) fn session_ids(&self) -> &[i32] {
+        &self.session_ids
     }
 
     /// Whether this is a known session id of the recording.
@@ -109,6 +113,38 @@ pub(crate) fn has_zero_unit(frame: &[u8], header: &Header, offset: u64, unit: u6
     parts.any(|part| part.iter().all(|&byte| byte == 0))
 }
 
+/// The offset in a complete frame of the byte in which one changed bit would explain that the
+/// payload does not match its checksum.
+pub(crate) fn flipped_byte(frame: &[u8], header: &Header) -> Option<usize> {
+    let payload = frame.get(HEADER_LENGTH..header.stored_length())?;
+    [Checksum::Crc32c, Checksum::Crc32].into_iter().find_map(|checksum| {
+        let difference = (checksum.compute(payload) ^ header.session_id).cast_unsigned();
+        if difference.is_power_of_two() {
+            return Some(SESSION_ID_OFFSET);
+        }
+        // A CRC is linear: the effect of a bit depends only on its distance from the end.
+        let mut effect = 1_u32;
+        let distance = (0..8 * payload.len()).find(|_| {
+            effect = (effect >> 1) ^ ((effect & 1) * checksum.polynomial());
+            effect == difference
+        })?;
+        Some(HEADER_LENGTH + payload.len() - 1 - distance / 8)
+    })
+}
+
+/// The aligned length with which the frame at the start of `bytes` would have a payload that
+/// matches its checksum, whatever length its header names.
+pub(crate) fn matching_length(bytes: &[u8]) -> Option<usize> {
+    let stored = Header::read(bytes)?.session_id.cast_unsigned();
+    let (mut crc32c, mut crc32) = (0, crc32fast::Hasher::new());
+    let index = bytes[HEADER_LENGTH..].chunks_exact(HEADER_LENGTH).position(|part| {
+        crc32c = crc32c::crc32c_append(crc32c, part);
+        crc32.update(part);
+        crc32c == stored || crc32.clone().finalize() == stored
+    })?;
+    Some((index + 2) * HEADER_LENGTH)
+}
+
 /// A part of a segment file in memory.
 pub(crate) struct FileWindow<'a> {
     file: &'a dyn File,
@@ -124,15 +160,6 @@ impl<'a> FileWindow<'a> {
     /// requests more bytes.
     pub(crate) const fn new(file: &'a dyn File, length: u64, buffer: Vec<u8>) -> Self {
         Self { file, length, buffer, buffered: 0..0 }
-    }
-
-    /// Drops the buffered bytes, so that the next call reads from the file.
-    pub(crate) fn clear(&mut self) {
-        self.buffered = 0..0;
-    }
-
-    pub(crate) fn into_buffer(self) -> Vec<u8> {
-        self.buffer
     }
 
     /// `count` bytes at the offset `at`; `None` if the file is too short.

@@ -1,5 +1,4 @@
-//! Reads a recording and checks every frame. Replays use this reader. So does the scrub, a
-//! background task that searches all recordings for corruption.
+//! Reads a recording and checks every frame. Replays and tools use this reader. It ends at a hole.
 //!
 //! As in Aeron, the checksum of a frame's payload is stored in the session id field of the frame.
 //! Frames that were recorded without checksums have their session id there (`payload.rs`).
@@ -18,7 +17,9 @@ use crate::files::segment;
 use crate::frames::checksum::Checksum;
 use crate::frames::frame::{HEADER_LENGTH, Header};
 use crate::frames::header_checksums::ChecksumReader;
-use crate::frames::payload::{FileWindow, PayloadCheck, PayloadStatus, probably_has_no_checksum};
+use crate::frames::payload::{
+    FileWindow, PayloadCheck, PayloadStatus, flipped_byte, probably_has_no_checksum,
+};
 use crate::recorder::writer::Store;
 
 /// The next part of a recording.
@@ -87,8 +88,8 @@ impl Reader {
     /// `length` bytes in total. `length` must not extend beyond the term or the recorded data. Only
     /// frames that begin before `end` are returned. The last of them may extend beyond `end`.
     ///
-    /// If the bytes look corrupt, reads them again: perhaps only the read was wrong, not the stored
-    /// data.
+    /// If the bytes look corrupt, reads the first frame again: perhaps only the read was wrong, or
+    /// only later bytes cannot be read.
     pub(crate) fn next(
         &mut self,
         store: &Store,
@@ -99,7 +100,8 @@ impl Reader {
         match self.try_next(store, position, length, end) {
             Err(refusal) if refusal.corrupt_at.is_some() => {
                 self.open = None;
-                self.try_next(store, position, length, end)
+                let frame_length = self.header(store, position)?.stored_length();
+                self.try_next(store, position, frame_length.max(HEADER_LENGTH).min(length), end)
             }
             result => result,
         }
@@ -131,7 +133,11 @@ impl Reader {
         let mut at = 0;
         while position + (at as i64) < end {
             let Some(header) = Header::read(&target[at..]) else { break };
-            self.check_frame(store, &header, &target[at..], position + at as i64, end)?;
+            match self.check_frame(store, &header, &target[at..], position + at as i64, end) {
+                // The frames before a damaged one are returned first.
+                Err(_) if at > 0 => break,
+                checked => checked?,
+            }
             if header.is_padding() {
                 if at == 0 {
                     return Ok(Part::Padding(header.aligned_length()));
@@ -174,7 +180,7 @@ impl Reader {
         let Some(check) = &mut self.payload_check else { return Ok(()) };
         if header.stored_length() <= frame.len()
             && check.check(frame, header) == PayloadStatus::Unknown
-            && self.is_damaged(store, header, position, end)?
+            && self.is_damaged(store, header, frame, position, end)?
         {
             return Err(self.corrupt(position, "payload does not match its checksum"));
         }
@@ -188,6 +194,7 @@ impl Reader {
         &mut self,
         store: &Store,
         header: &Header,
+        frame: &[u8],
         position: i64,
         end: i64,
     ) -> Result<bool, Refusal> {
@@ -208,7 +215,10 @@ impl Reader {
         // payload checksum that does not match.
         let has_checksum =
             open.checksums.as_ref().is_some_and(|checksums| checksums.has_checksum(position));
-        if has_checksum || !check.may_have_unknown_session_ids() {
+        if has_checksum
+            || !check.may_have_unknown_session_ids()
+            || flipped_byte(frame, header).is_some()
+        {
             return Ok(true);
         }
         let length = open.file.length()?;
@@ -236,14 +246,12 @@ impl Reader {
     ) -> Result<(), Refusal> {
         let (layout, id) = (self.recording.layout(), self.recording.id);
         let base = layout.base(position);
-        let failed = |error: io::Error| {
-            let text = format!("recording {id}: segment at {base} cannot be read: {error}");
-            match error.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => {
-                    Refusal::corrupt(position, text)
-                }
-                _ => Refusal::generic(text),
-            }
+        let describe = |error: &io::Error| {
+            format!("recording {id}: segment at {base} cannot be read: {error}")
+        };
+        let failed = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => Refusal::corrupt(position, describe(&error)),
+            _ => Refusal::generic(describe(&error)),
         };
         if self.open.as_ref().is_none_or(|open| open.base != base) {
             let path = store.directory.join(segment::file_name(id, base));
@@ -257,12 +265,12 @@ impl Reader {
         }
         let Some(open) = &mut self.open else { return Ok(()) };
         let begin = store.files.io_time();
-        let result = read_exact_at(&*open.file, target, layout.offset(position)).map_err(failed);
+        let result = read_exact_at(&*open.file, target, layout.offset(position));
         self.read.add(target.len(), begin, store.files.io_time());
         if let Some(checksums) = &mut open.checksums {
             checksums.load(position, target.len()).map_err(failed)?;
         }
-        result
+        result.map_err(|error| Refusal::corrupt(position, describe(&error)))
     }
 }
 

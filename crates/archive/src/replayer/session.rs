@@ -285,18 +285,28 @@ impl Replay {
         1
     }
 
-    /// Checks that a frame begins at the first position of the replay.
+    /// Checks that an intact frame begins at the first position of the replay. A subscriber might
+    /// never see an image that ends before its first frame.
     fn check_start(&mut self, store: &Store) -> Result<(), Refusal> {
-        let recording = &self.request.recording;
-        let end = self.recorded_end();
-        if self.position == recording.start_position || self.position >= end {
+        let (recording, position) = (&self.request.recording, self.position);
+        if position >= self.recorded_end() {
             return Ok(());
         }
-        let (position, location) = (self.position, recording.frame_location(self.position));
-        if self.reader.header(store, position)?.is_at(location) {
-            return Ok(());
+        if position != recording.start_position
+            && !self.reader.header(store, position)?.is_at(recording.frame_location(position))
+        {
+            let text = format!("no frame begins at position {position}");
+            return Err(Refusal { corrupt_at: Some(position), ..Refusal::invalid_position(text) });
         }
-        Err(Refusal::invalid_position(format!("no frame begins at position {position}")))
+        let bound = self.request.bound.as_ref().map_or(i64::MAX, |bound| bound.value);
+        if position < self.request.limit.min(bound) {
+            let (length, totals) = (self.readable_length(), self.reader.read);
+            let end = self.recorded_end();
+            self.reader.next(store, position, length.min(self.frame_length_max()), end)?;
+            // The replay reads this frame again.
+            self.reader.read = totals;
+        }
+        Ok(())
     }
 
     fn connect(
@@ -345,8 +355,11 @@ impl Replay {
                 done
             }
             Err(refusal) => {
+                // Subscribers still receive the frames before a hole.
+                if refusal.corrupt_at.is_none() {
+                    publication.revoke();
+                }
                 self.fail(refusal, events);
-                publication.revoke();
                 1
             }
         }

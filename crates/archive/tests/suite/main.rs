@@ -3,6 +3,7 @@
 mod common;
 mod counters_and_events;
 mod faults;
+mod holes;
 mod merging;
 mod options;
 mod recording;

@@ -88,8 +88,12 @@ impl DurableState {
     pub(super) fn is_part_of(&self, original: &Self) -> bool {
         let matches_original = |(id, recording): (&i64, &Recording)| {
             original.recordings.get(id).is_some_and(|expected| {
-                // `recording` may end before `expected` does. All other fields must be equal.
-                let stop_position = recording.stop_position.min(expected.stop_position);
+                // `recording` may end before `expected` does. It may end later only with a hole,
+                // which no replay passes. All other fields must be equal.
+                let stop_position = match self.contents.contains_key(id) {
+                    true => recording.stop_position.min(expected.stop_position),
+                    false => recording.stop_position,
+                };
                 *recording == Recording { stop_position, ..expected.clone() }
             })
         };

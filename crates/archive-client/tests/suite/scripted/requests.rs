@@ -361,6 +361,22 @@ fn a_timeout_error_reports_whether_the_request_was_sent() {
 }
 
 #[test]
+fn a_request_about_holes_times_out_without_harm_if_the_archive_ignores_it() {
+    let (mut fixture, mut client) = Fixture::connected();
+    let holes = client.holes(1);
+    let piece = client.read_piece(1, Position(0), 0, 7_000);
+    fixture.run_for(Nanos::from_secs(2));
+    fixture.poll(&mut client);
+    assert!(matches!(client.take(holes), Some(Err(RequestError::Timeout { .. }))));
+    assert!(matches!(client.take(piece), Some(Err(RequestError::Timeout { .. }))));
+    let request = client.start_position(1);
+    fixture.poll(&mut client);
+    fixture.archive.ok(request.id(), 64);
+    fixture.poll(&mut client);
+    assert_eq!(client.take(request), Some(Ok(Position(64))));
+}
+
+#[test]
 fn each_listed_recording_extends_the_timeout() {
     let (mut fixture, mut client) = Fixture::connected();
     let request = client.list_recordings(0, 3);

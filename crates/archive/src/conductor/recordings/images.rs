@@ -12,6 +12,8 @@ use crate::conductor::Conductor;
 use crate::control::outbox::Signal;
 use crate::control::refusal::Refusal;
 use crate::files::catalog::{CatalogError, NULL_VALUE, Recording};
+use crate::files::recovery::{End, Recovered};
+use crate::files::segment;
 use crate::recorder::RecorderEvent;
 
 /// Maximum number of bytes of the source identity in the key of a position counter. With the other
@@ -134,6 +136,7 @@ impl Conductor {
                         return Ok(());
                     }
                 }
+                self.check_tail(recording_id)?;
                 self.catalog.update(recording_id, |recording| {
                     recording.control_session_id = control_session_id;
                     recording.correlation_id = correlation_id;
@@ -160,6 +163,23 @@ impl Conductor {
             },
         };
         self.active_recordings.insert(recording_id, active);
+        Ok(())
+    }
+
+    /// Removes old frames beyond the stop position before the first extension since the start. A
+    /// crash may have interrupted a truncation. After the next crash, such frames would be taken
+    /// for frames behind a hole.
+    fn check_tail(&mut self, recording_id: i64) -> Result<(), Refusal> {
+        if self.unchecked_tails.contains(&recording_id) {
+            let (files, directory) = (&*self.store.files, &*self.store.directory);
+            let recording = self.recording(recording_id)?;
+            let (stop_position, end) = (recording.stop_position, End::Empty);
+            let segments = segment::list(files, directory, recording_id)?;
+            let bases = segments.iter().rev().filter(|it| !it.is_deleted).map(|it| it.base);
+            let beyond = bases.filter(|base| *base > stop_position).collect();
+            Recovered { stop_position, end, beyond }.apply(files, directory, recording)?;
+            self.unchecked_tails.remove(&recording_id);
+        }
         Ok(())
     }
 
@@ -199,6 +219,7 @@ impl Conductor {
         self.check_inactive(recording_id)?;
         self.check_no_truncation(recording_id)?;
         let recording = self.recording(recording_id)?;
+        Self::check_end_is_known(recording)?;
         let properties = [
             ("join position", image.join_position().0, recording.stop_position),
             ("initial term", image.initial_term_id().0.into(), recording.initial_term_id.into()),

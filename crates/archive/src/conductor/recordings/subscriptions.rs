@@ -47,6 +47,7 @@ impl Conductor {
             );
             return Err(Refusal::new(ArchiveErrorCode::UnknownRecording, text));
         }
+        Self::check_end_is_known(recording)?;
         self.check_inactive(recording_id)?;
         self.check_no_truncation(recording_id)?;
         self.subscribe(requester, stream_id, location, is_auto_stop, channel, Some(recording_id))?;

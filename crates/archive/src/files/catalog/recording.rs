@@ -58,6 +58,12 @@ impl Recording {
         self.stop_position == NULL_VALUE
     }
 
+    /// Whether the last frame is damaged, and may end beyond the stop position. Such a recording
+    /// has a stop position, but no stop time.
+    pub(crate) const fn has_open_end(&self) -> bool {
+        self.start_position < self.stop_position && self.stop_timestamp == NULL_VALUE
+    }
+
     /// The header fields that a frame at `position` must have.
     pub(crate) fn frame_location(&self, position: i64) -> FrameLocation {
         let position_bits_to_shift = self.term_buffer_length.trailing_zeros();

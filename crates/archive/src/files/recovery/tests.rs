@@ -1,5 +1,5 @@
 //! Tests of the recovery of recordings after a crash. The documentation of the parent module
-//! explains the terms "spare" and "hole".
+//! explains the terms "spare" and "gap".
 
 use super::*;
 use crate::frames::frame::{store_checksums, test_frame, test_padding};
@@ -83,12 +83,23 @@ impl Fixture {
     }
 
     /// Finds the end of the recording as after a kill of the archive, which loses no written data.
-    fn recover_after_kill(&self) -> Result<Recovered, RecoveryError> {
-        let (files, mut buffer) = (self.disk.files(), vec![0; 65_536]);
-        let (directory, killed) = (Path::new(DIRECTORY), EndedBy::Kill);
-        let (recording, checksum) = (&self.recording, self.checksum);
-        let segments = segment::list(&*files, directory, recording.id).unwrap();
-        recover_after(&*files, directory, recording, &segments, checksum, killed, &mut buffer)
+    fn recover_after_kill(&self) -> Recovered {
+        self.find_end(EndedBy::Kill).0
+    }
+
+    fn find_end(&self, ended_by: EndedBy) -> (Recovered, Found) {
+        let (files, directory) = (self.disk.files(), Path::new(DIRECTORY));
+        let inspector = Inspector::new(&*files, directory, &self.recording, self.checksum, 65_536);
+        let segments = segment::list(&*files, directory, self.recording.id).unwrap();
+        find_end(&*files, directory, inspector, &segments, ended_by).unwrap()
+    }
+
+    /// The only hole, if the recording keeps all its frames.
+    fn hole(&self, ended_by: EndedBy) -> Option<Range<i64>> {
+        let (recovered, found) = self.find_end(ended_by);
+        assert_eq!(recovered.stop_position, self.position);
+        assert!(found.holes.iter().count() <= 1);
+        found.holes.first()
     }
 
     /// Finds the end of the recording as after a power cut, which may lose data.
@@ -153,7 +164,7 @@ fn a_recording_ends_at_the_beginning_of_an_empty_last_segment() {
 }
 
 #[test]
-fn an_empty_segment_after_one_with_a_hole_is_removed() {
+fn an_empty_segment_after_one_with_a_gap_is_removed() {
     let mut fixture = Fixture::new(0);
     fixture.write_data(&[1; 100]);
     fixture.disk.write("3-131072.rec", 0, &[0; SEGMENT as usize]);
@@ -187,19 +198,35 @@ fn a_last_frame_that_lacks_a_page_is_removed() {
 }
 
 #[test]
-fn a_recording_ends_at_a_hole_even_if_frames_follow() {
+fn a_sector_that_was_never_written_ends_a_recording_only_after_a_power_cut() {
+    let mut fixture = Fixture::new(0);
+    fixture.write_data(&[1; 100]).write_data(&[2; 600]).write_data(&[3; 100]);
+    // The first frame has reached the disk with an earlier write of the same sector.
+    fixture.disk.write("3-0.rec", 160, &[0; 512 - 160]);
+    assert_eq!(fixture.hole(EndedBy::Kill), Some(160..800));
+    assert_eq!(fixture.recover_and_apply(), 160);
+    assert!(fixture.disk.read("3-0.rec")[160..].iter().all(|&byte| byte == 0));
+}
+
+#[test]
+fn zeros_before_a_frame_in_the_same_sector_are_a_hole() {
+    let mut fixture = Fixture::new(0);
+    fixture.write_data(&[1; 100]).write_data(&[2; 100]).write_data(&[3; 100]);
+    fixture.disk.write("3-0.rec", 160, &[0; 160]);
+    assert_eq!(fixture.hole(EndedBy::PowerCut), Some(160..320));
+}
+
+#[test]
+fn a_changed_bit_after_the_last_frame_is_no_hole() {
     let mut fixture = Fixture::new(0);
     fixture.write_data(&[1; 100]);
-    let expected_end = fixture.position;
-    fixture.write_data(&[2; 100]).write_data(&[3; 100]);
-    fixture.disk.write("3-0.rec", expected_end as u64, &[0; 160]);
-    assert_eq!(fixture.recover_and_apply(), expected_end);
-    assert!(fixture.disk.read("3-0.rec")[expected_end as usize..].iter().all(|&byte| byte == 0));
+    fixture.disk.write("3-0.rec", 160, &[64]);
+    assert_eq!([fixture.hole(EndedBy::Kill), fixture.hole(EndedBy::PowerCut)], [None, None]);
 }
 
 /// The header of the last frame names another position, or another stream.
 #[test]
-fn a_recording_ends_before_a_frame_of_another_position_or_stream() {
+fn a_frame_of_another_position_or_stream_is_a_hole() {
     for change in [0_usize, 1, 2] {
         let mut fixture = Fixture::new(0);
         fixture.write_data(&[1; 100]);
@@ -212,13 +239,12 @@ fn a_recording_ends_before_a_frame_of_another_position_or_stream() {
         }
         let frame = test_frame(location, 99, &[7; 64]);
         fixture.write_frame(&frame, frame.len() as i64);
-        assert_eq!(fixture.recover().end, End::Unsound);
-        assert_eq!(fixture.recover_and_apply(), expected_end);
+        assert_eq!(fixture.hole(EndedBy::PowerCut), Some(expected_end..fixture.position));
     }
 }
 
 #[test]
-fn a_recording_ends_before_a_frame_with_an_invalid_length() {
+fn a_frame_with_an_invalid_length_is_a_hole_unless_a_failed_write_has_marked_it() {
     // These lengths are negative, shorter than a header (32), or longer than the MTU (8,192) or the
     // term.
     for length in [i32::MIN, -32, -1, 1, 31, 8_193, 65_537, i32::MAX] {
@@ -228,21 +254,23 @@ fn a_recording_ends_before_a_frame_with_an_invalid_length() {
         let mut frame = test_frame(fixture.recording.frame_location(expected_end), 99, &[7; 64]);
         frame[..4].copy_from_slice(&length.to_le_bytes());
         fixture.write_frame(&frame, frame.len() as i64);
-        assert_eq!(fixture.recover_and_apply(), expected_end, "{length}");
+        match length {
+            -1 => assert_eq!(fixture.recover_and_apply(), expected_end),
+            _ => assert_eq!(fixture.hole(EndedBy::PowerCut), Some(expected_end..fixture.position)),
+        }
     }
 }
 
 #[test]
-fn a_torn_frame_with_a_checksum_is_removed_wherever_bytes_are_missing() {
-    // These offsets lie in the first sector of the frame, in another sector, and in another page.
-    for torn_byte in [40_u64, 600, 4_500] {
+fn a_frame_with_a_checksum_is_torn_only_if_it_lacks_a_whole_sector() {
+    for offset in [512, 4_608, 7_680] {
         let mut fixture = Fixture::new(0);
         fixture.checksum = Some(Checksum::Crc32c);
-        fixture.write_data(&[1; 100]);
-        let expected_end = fixture.position;
-        fixture.write_data(&[2; 8_000]);
-        fixture.disk.write("3-0.rec", expected_end as u64 + torn_byte, &[0; 16]);
-        assert_eq!(fixture.recover_and_apply(), expected_end, "{torn_byte}");
+        fixture.write_data(&[1; 100]).write_data(&[2; 8_000]);
+        fixture.disk.write("3-0.rec", offset, &[0; 511]);
+        assert_eq!(fixture.hole(EndedBy::PowerCut), Some(160..fixture.position), "{offset}");
+        fixture.disk.write("3-0.rec", offset, &[0; 512]);
+        assert_eq!(fixture.recover_and_apply(), 160, "{offset}");
     }
 }
 
@@ -281,11 +309,7 @@ fn a_page_of_zeros_is_kept_after_a_kill_and_removed_after_a_power_cut() {
         let mut payload = [0; 8_000];
         payload[..filled].fill(7);
         fixture.write_data(&payload);
-        assert_eq!(
-            fixture.recover_after_kill().unwrap().stop_position,
-            fixture.position,
-            "{filled}"
-        );
+        assert_eq!(fixture.recover_after_kill().stop_position, fixture.position, "{filled}");
         assert_eq!(fixture.recover().stop_position, before, "{filled}");
         let (files, position) = (fixture.disk.files(), fixture.position);
         let checksum_file =
@@ -310,21 +334,22 @@ fn a_recording_ends_before_a_block_whose_first_frame_has_no_length() {
     let before = fixture.position;
     fixture.write_data(&[2; 5_000]).write_data(&[3; 100]);
     fixture.disk.write("3-0.rec", before as u64, &[0; 4]);
-    let recovered = fixture.recover_after_kill().unwrap();
+    let recovered = fixture.recover_after_kill();
     assert_eq!((recovered.stop_position, recovered.end), (before, End::Empty));
     recovered.apply(&*fixture.disk.files(), Path::new(DIRECTORY), &fixture.recording).unwrap();
     assert!(fixture.disk.read("3-0.rec")[before as usize..].iter().all(|&byte| byte == 0));
 }
 
 #[test]
-fn after_a_kill_a_damaged_header_before_valid_frames_is_reported_as_corruption() {
+fn a_damaged_header_before_valid_frames_is_reported_as_corruption() {
     let mut fixture = Fixture::new(0);
     fixture.write_data(&[1; 100]);
     let damaged = fixture.position;
     fixture.write_data(&[2; 100]).write_data(&[3; 100]);
     // Byte 8 of the header belongs to the term offset.
     fixture.disk.write("3-0.rec", damaged as u64 + 8, &[0xff]);
-    let corruption = fixture.recover_after_kill().unwrap_err().corruption().unwrap();
+    assert_eq!(fixture.hole(EndedBy::Kill), Some(damaged..damaged + 160));
+    let corruption = fixture.try_recover().unwrap_err().corruption().unwrap();
     assert_eq!((corruption.position, corruption.end), (damaged, fixture.position));
 }
 

@@ -37,7 +37,7 @@ pub struct Site {
     /// Failures of recordings, replays and replications after their start.
     pub failures: Vec<String>,
     /// The ports of the client's process.
-    ports: Ports,
+    pub ports: Ports,
     /// The driver's directory.
     aeron: PathBuf,
     /// The archive's options.

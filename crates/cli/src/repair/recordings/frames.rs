@@ -55,8 +55,13 @@ pub(super) fn verify(
         }
         count += 1;
         corrupt_count += u32::from(result.is_err());
+        let is_corrupt = result.as_ref().is_err_and(|error| error.corrupt_at.is_some());
+        let holes = is_corrupt.then(|| tools::holes(&store, &entry.recording).ok());
+        let holes = holes.flatten().unwrap_or_default();
         let state = state_name(entry.state);
         let json = || {
+            let holes: Vec<Value> =
+                holes.iter().map(|hole| json!({"from": hole.start, "to": hole.end})).collect();
             let range = result.as_ref().ok();
             let error = result.as_ref().err();
             json!({
@@ -66,6 +71,7 @@ pub(super) fn verify(
                 "checked_from": range.map(|range| range.start),
                 "checked_to": range.map(|range| range.end),
                 "corrupt_at": error.and_then(|error| error.corrupt_at),
+                "holes": holes,
                 "error": error.map(ToString::to_string),
             })
         };
@@ -73,7 +79,12 @@ pub(super) fn verify(
             Ok(range) => {
                 format!("recording {id} ({state}): ok from {} to {}", range.start, range.end)
             }
-            Err(error) => format!("recording {id} ({state}): {}", printable(&error.to_string())),
+            Err(error) => {
+                let text = format!("recording {id} ({state}): {}", printable(&error.to_string()));
+                holes.iter().fold(text, |text, Range { start, end }| {
+                    format!("{text}\n  hole from {start} to {end}")
+                })
+            }
         };
         report.item(json, text)?;
     }

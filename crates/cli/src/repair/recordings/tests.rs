@@ -181,6 +181,7 @@ fn a_corrupt_recording_is_found_and_can_be_marked_invalid() {
         "checked_from": null,
         "checked_to": null,
         "corrupt_at": 64,
+        "holes": [{"from": 64, "to": 128}],
         "error": "invalid frame header at 64",
     }]});
     assert_eq!((result, code), (expected, 1));
