@@ -17,7 +17,6 @@
 //! `JoinLog` command, and returns to the state `None`.
 
 use client::Handle;
-use runtime::Ports;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::Role;
 use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
@@ -33,6 +32,7 @@ use crate::container::query_link::QueryLink;
 use crate::feed::Feed;
 use crate::host::Host;
 use crate::host::session::CHANNEL_WAIT_MAX;
+use crate::snapshot::files::SnapshotFiles;
 use crate::snapshot::task::{Progress, SnapshotTask};
 
 /// A module sends a service one join at a time, so only a few commands can be unread.
@@ -44,6 +44,7 @@ pub(crate) struct CycleContext<'a> {
     pub(crate) handle: &'a Handle,
     pub(crate) host: &'a mut Host,
     pub(crate) link: &'a mut ModuleLink,
+    pub(crate) files: &'a mut SnapshotFiles,
     pub(crate) counters: &'a mut ContainerCounters,
     pub(crate) mark: &'a ServiceMark,
     /// Errors that are not in the error log yet.
@@ -105,7 +106,7 @@ enum LogState {
 }
 
 impl Active {
-    pub(crate) fn new(commit: CommitPosition, ports: &Ports) -> Self {
+    pub(crate) fn new(commit: CommitPosition) -> Self {
         Self {
             commit,
             log: LogState::None,
@@ -116,7 +117,7 @@ impl Active {
             requested_ack: None,
             commanded_snapshot: None,
             queries: None,
-            feed: Feed::new(ports),
+            feed: Feed::default(),
             beyond_commit: 4096 * i64::from(runtime::point::is_bug_injected("feed-uncommitted")),
         }
     }
@@ -153,10 +154,10 @@ impl Active {
 
     #[inline]
     fn serve_feed(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
-        if !self.feed.is_used(&cycle.host.tail) {
+        if !self.feed.is_used(cycle) {
             return Work::NONE;
         }
-        self.feed.do_work(cycle, (self.snapshot.is_some(), now), &mut |answer| {
+        self.feed.do_work(cycle, now, &mut |answer| {
             self.queries.as_mut().is_some_and(|link| link.send(answer))
         })
     }
@@ -189,6 +190,7 @@ impl Active {
         if let Some(command) = cycle.link.poll()? {
             match (command, cycle.host.managed()) {
                 (ModuleCommand::Skip(all), Some(it)) => all.into_iter().for_each(|at| it.skip(at)),
+                (ModuleCommand::FeedSources(bytes), _) => self.feed.on_sources(&bytes, cycle),
                 (command, _) => self.on_command(command),
             }
             done += 1;
@@ -258,8 +260,9 @@ impl Active {
             ModuleCommand::Terminate { position, ack_required } => {
                 self.termination = Some((position, ack_required));
             }
-            ModuleCommand::Skip(_) | ModuleCommand::LaterSnapshot(_) => {}
-            ModuleCommand::FeedSources(bytes) => self.feed.sources = Some(bytes),
+            ModuleCommand::Skip(_)
+            | ModuleCommand::LaterSnapshot(_)
+            | ModuleCommand::FeedSources(_) => {}
             ModuleCommand::Acknowledge { position } => self.requested_ack = Some(position),
             ModuleCommand::TakeSnapshot { position, rate } => {
                 self.commanded_snapshot =
@@ -359,7 +362,7 @@ impl Active {
     ) -> Result<Work, StopReason> {
         // Reads nothing while the driver is still opening the channel to a client, or while the
         // disk is far behind the feed.
-        if cycle.host.sessions.is_waiting() || self.feed.is_full(&cycle.host.tail) {
+        if cycle.host.sessions.is_waiting() || Feed::is_full(cycle) {
             self.log = LogState::Reading(reader);
             return Ok(Work::NONE.due(now.mono + CHANNEL_WAIT_MAX));
         }
@@ -438,7 +441,9 @@ impl Active {
         now: Now,
     ) -> Result<Work, StopReason> {
         let Some(task) = &mut self.snapshot else { return Ok(Work::NONE) };
-        let progress = task.poll(cycle.config, cycle.handle, (cycle.host, &self.feed), now);
+        let feed =
+            if task.awaits_feed() { Feed::prepare_snapshot(cycle, now.mono) } else { Ok(true) };
+        let progress = task.poll(cycle.config, cycle.handle, (cycle.host, feed), now);
         if let Some(cause) = cycle.host.take_failure() {
             return Err(StopReason::Failed(format!("service: {cause}")));
         }

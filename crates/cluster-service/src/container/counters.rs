@@ -105,6 +105,15 @@ impl RecoveryState {
     }
 }
 
+/// These exist from the start, so that a missing counter never passes for a complete feed.
+const FEED_STATE: [&CounterRow; 5] = [
+    service::FEED_GAPS,
+    service::FEED_MISSING,
+    service::FEED_LOST,
+    service::FEED_FOREIGN,
+    service::FEED_WRITE_FAILURE,
+];
+
 /// The container's own counters.
 pub(crate) struct ContainerCounters {
     pub(crate) errors: Counter,
@@ -112,6 +121,8 @@ pub(crate) struct ContainerCounters {
     cycles_exceeded: Counter,
     snapshot_max: Counter,
     snapshots_exceeded: Counter,
+    /// In the order of [`FEED_STATE`].
+    feed: [Counter; 5],
 }
 
 impl ContainerCounters {
@@ -124,6 +135,11 @@ impl ContainerCounters {
         if exceeded {
             self.cycles_exceeded.add(1);
         }
+    }
+
+    /// In the order of [`FEED_STATE`].
+    pub(crate) fn on_feed(&mut self, values: [i64; 5]) {
+        self.feed.iter_mut().zip(values).for_each(|(counter, value)| counter.set(value));
     }
 
     pub(crate) fn on_snapshot(&mut self, duration: Nanos, threshold: Nanos) {
@@ -154,13 +170,14 @@ impl PendingCounters {
         // Aeron's format, with `coracle` in place of a commit hash.
         let version = format!(" version={} commit=coracle", env!("CARGO_PKG_VERSION"));
         let threshold = |duration: Nanos| format!(": threshold={}", duration.show());
-        let pending = vec![
+        let mut pending = vec![
             add(service::ERRORS, "", &version),
             add(service::CYCLE_MAX, "", ""),
             add(service::CYCLES_EXCEEDED, &threshold(config.cycle_threshold), ""),
             add(service::SNAPSHOT_MAX, "", ""),
             add(service::SNAPSHOTS_EXCEEDED, &threshold(config.snapshot_threshold), ""),
         ];
+        pending.extend(FEED_STATE.map(|row| add(row, "", "")));
         Self { pending, ready: Vec::new() }
     }
 
@@ -172,17 +189,21 @@ impl PendingCounters {
             drop(self.pending.remove(0));
         }
         // The conversion fails only if an earlier call has already returned the counters.
-        let Ok(ready) = <[Counter; 5]>::try_from(std::mem::take(&mut self.ready)) else {
+        let Ok(ready) = <[Counter; 10]>::try_from(std::mem::take(&mut self.ready)) else {
             return Ok(None);
         };
-        let [errors, cycle_max, cycles_exceeded, snapshot_max, snapshots_exceeded] = ready;
-        let counters = ContainerCounters {
+        let [errors, cycle_max, cycles_exceeded, snapshot_max, snapshots_exceeded, feed @ ..] =
+            ready;
+        let mut counters = ContainerCounters {
             errors,
             cycle_max,
             cycles_exceeded,
             snapshot_max,
             snapshots_exceeded,
+            feed,
         };
+        // Nothing is known of the files yet.
+        counters.on_feed([1, 0, 0, 0, 0]);
         Ok(Some(counters))
     }
 }

@@ -194,6 +194,12 @@ impl ModuleLink {
         }
     }
 
+    /// Sends a message of the container whose order does not matter. Returns false if that is not
+    /// possible now.
+    pub(crate) fn try_send(&mut self, message: &[u8], at: Position) -> bool {
+        (0..2).any(|_| self.to_module.offer(message, at) == Ok(true))
+    }
+
     /// Returns the next command of the module, if there is one. Skips lists of members: the module
     /// sends them on the same stream, to answer tools.
     pub(crate) fn poll(&mut self) -> Result<Option<ModuleCommand>, String> {

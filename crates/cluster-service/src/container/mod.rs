@@ -48,6 +48,7 @@ use crate::host::Host;
 use crate::managed::read_skips;
 use crate::service::ClusteredService;
 use crate::snapshot::archive::SnapshotLoad;
+use crate::snapshot::files::SnapshotFiles;
 
 /// The cause with which a container ends if its service has to start again from a snapshot of
 /// another member, and has no [`ClusteredService::new_instance`].
@@ -116,6 +117,7 @@ struct Running {
     counters: ContainerCounters,
     gauges: GaugeCounters,
     link: ModuleLink,
+    files: SnapshotFiles,
     stalls: StallTracker,
     /// Decides which passes are full. Only a full pass steps the driver's client, checks for
     /// commands of the module, and checks whether the driver has opened the channels to clients.
@@ -334,6 +336,7 @@ impl Container {
             counters,
             gauges: GaugeCounters::default(),
             link: ModuleLink::new(publication, subscription, self.config.service_id),
+            files: SnapshotFiles::new(&self.config, &self.ports),
             stalls: StallTracker::new(self.config.cycle_threshold),
             full_pass_timer: FullPassTimer::relaxed(),
             stage: Stage::Recovering { search_at: now.mono },
@@ -371,12 +374,13 @@ impl Container {
             Err(stop) => (self.end(stop, now), Work::done(1)),
         };
         running.stage = stage;
+        let served = running.files.serve((&self.config, &handle), now, &mut self.pending_errors);
         self.events.on_pass(running.stage.activity(), self.host.event.role, now);
         self.record_pending_errors(&mut running.counters, now);
         if client_work.done > 0 || !matches!(running.stage, Stage::Active(_)) {
             running.full_pass_timer.on_rare_event(now);
         }
-        let work = client_work.and(work);
+        let work = client_work.and(work).and(served);
         if work.done == 0 {
             // The thread may sleep until the next pass: that time is not a stall.
             running.stalls.resume();
@@ -391,13 +395,14 @@ impl Container {
     /// work of a full pass can wait, because it is not latency-critical. Returns `None` if
     /// a full pass is needed first.
     fn try_read_log(&mut self, running: &mut Running, now: Now) -> Result<Option<Work>, Halt> {
-        let Running { handle, counters, link, stage, .. } = running;
+        let Running { handle, counters, link, files, stage, .. } = running;
         let Stage::Active(active) = stage else { return Ok(None) };
         let mut cycle = CycleContext {
             config: &self.config,
             handle,
             host: &mut self.host,
             link,
+            files,
             counters,
             mark: &self.mark,
             pending_errors: &mut self.pending_errors,
@@ -434,6 +439,7 @@ impl Container {
                     handle,
                     host: &mut self.host,
                     link: &mut running.link,
+                    files: &mut running.files,
                     counters: &mut running.counters,
                     mark: &self.mark,
                     pending_errors: &mut self.pending_errors,
@@ -507,7 +513,7 @@ impl Container {
             return self.fail_start(format!("service did not start: {cause}"), running, now);
         }
         self.host.report_vote();
-        let (event, mut active) = (self.host.event, Box::new(Active::new(commit, &self.ports)));
+        let (event, mut active) = (self.host.event, Box::new(Active::new(commit)));
         active.skip_earlier_commands(&mut running.link)?;
         running.link.acknowledge(event.position, event.time, handle.client_id().0)?;
         Ok((Stage::Active(active), Work::done(1)))

@@ -57,21 +57,26 @@ pub(crate) struct QueryLink {
     held_bytes: usize,
 }
 
-enum Stream<T> {
+pub(crate) enum Stream<T> {
     RequestAt(Nanos),
     Requested(Pending<T>),
     Open(Box<T>),
 }
 
 impl<T> Stream<T> {
-    fn poll(&mut self, now: Now, errors: &mut Vec<String>, request: impl FnOnce() -> Pending<T>) {
+    pub(crate) fn poll(
+        &mut self,
+        now: Now,
+        errors: &mut Vec<String>,
+        request: impl FnOnce() -> Pending<T>,
+    ) {
         match self {
             Self::RequestAt(at) if *at <= now.mono => *self = Self::Requested(request()),
             Self::Requested(pending) => match pending.poll() {
                 Ok(None) => {}
                 Ok(Some(stream)) => *self = Self::Open(Box::new(stream)),
                 Err(error) => {
-                    errors.push(format!("cannot open a stream for queries: {error}"));
+                    errors.push(format!("cannot open a stream to the consensus module: {error}"));
                     *self = Self::RequestAt(now.mono + RETRY_INTERVAL);
                 }
             },

@@ -1,173 +1,177 @@
 //! Keeps the events that a service emits, and serves their consumers (docs/internals/feed.md).
 //!
 //! ```text
-//! service --emit--> tail --complete chunks--> store <--missing files-- copier <-- other members
+//! service --emit--> tail --complete chunks--> keeper <--lacking files-- fetcher <-- other members
 //!                     \_______ reads ________/
 //! ```
 
-mod copier;
-mod disk;
-mod index;
+mod earlier;
+mod fetcher;
 pub(crate) mod reads;
-mod store;
 pub(crate) mod tail;
 
-use runtime::{Nanos, Now, Ports, Work};
-use wire::cluster::feed::FeedSources;
+use runtime::point::is_bug_injected;
+use runtime::snapshot_files::{Retention, Summary};
+use runtime::{Nanos, Now, Work};
+use wire::cluster::feed::{FeedSources, encoded};
+use wire::cluster::files::FileReport;
 use wire::cluster::query::ServiceAnswer;
-use wire::counters::table::service::{FEED_BYTES, FEED_GAPS, FEED_NEWEST, FEED_OLDEST};
+use wire::counters::table::service::{FEED_BYTES, FEED_NEWEST, FEED_OLDEST};
 use wire::message::Message as _;
 
 use crate::container::active::CycleContext;
-use copier::{Copier, Progress};
+use fetcher::{Fetcher, Sources};
 use reads::Reads;
-use store::Store;
-use tail::Tail;
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_millis(500);
-/// How often the other members are asked for events that all of them have lacked.
-const LOST_RETRY_INTERVAL: Nanos = Nanos::from_secs(60);
+/// A change of the files is shown after this time.
+const REVIEW_DELAY: Nanos = Nanos::from_millis(10);
+/// How often the module is asked whether the members have changed, while files are lacking.
+const SOURCES_INTERVAL: Nanos = Nanos::from_secs(5);
 /// The service waits while this many bytes of events wait for the disk.
 const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
-/// The copier waits while this many chunks do.
-const UNWRITTEN_COPIES_MAX: usize = 8;
 
+#[derive(Default)]
 pub(crate) struct Feed {
-    ports: Ports,
     pub(crate) reads: Reads,
-    /// From the first complete chunk on.
-    store: Option<Box<Store>>,
-    copier: Option<Box<Copier>>,
-    /// The module's answer, until a copier has begun with it.
-    pub(crate) sources: Option<Vec<u8>>,
-    next_review: Nanos,
+    fetcher: Option<Box<Fetcher>>,
+    /// Whether the module has last been told that files are lacking.
+    is_reported_incomplete: bool,
+    /// `None` before the first pass.
+    next_review: Option<Nanos>,
+    next_question: Option<Nanos>,
 }
 
 impl Feed {
-    pub(crate) fn new(ports: &Ports) -> Self {
-        let (reads, store, copier, sources) = Default::default();
-        Self { ports: ports.clone(), reads, store, copier, sources, next_review: Nanos(i64::MIN) }
-    }
-
+    /// Whether the service has to wait for the disk.
     #[inline]
-    pub(crate) fn is_used(&self, tail: &Tail) -> bool {
-        tail.newest() > 0 || !self.reads.is_empty()
+    pub(crate) fn is_full(cycle: &CycleContext<'_>) -> bool {
+        let tail = &cycle.host.tail;
+        cycle.files.keeper.as_deref().is_some_and(|keeper| {
+            let count = keeper.unwritten_count() + tail.released_chunk_count();
+            count * tail.chunk_length >= UNWRITTEN_BYTES_MAX
+        })
     }
 
-    #[inline]
-    pub(crate) fn is_full(&self, tail: &Tail) -> bool {
-        let count = |store: &Store| store.unwritten.len() + tail.released_chunk_count();
-        self.store.as_deref().is_some_and(|it| count(it) * tail.chunk_length >= UNWRITTEN_BYTES_MAX)
+    /// Whether all complete chunks are on the disk, and the host has the list for a snapshot. A
+    /// snapshot waits for that, because no replay emits the events before it again.
+    pub(crate) fn prepare_snapshot(
+        cycle: &mut CycleContext<'_>,
+        now: Nanos,
+    ) -> Result<bool, String> {
+        if cycle.host.tail.open.before.number == 0 {
+            return Ok(true);
+        }
+        let (retention, keeper) = (retention(cycle), cycle.files.keeper(now));
+        if !keeper.is_listed() || keeper.unwritten_count() > 0 || !cycle.host.tail.sealed.is_empty()
+        {
+            return keeper.failure().map_or(Ok(false), |it| Err(it.to_string()));
+        }
+        // All members then list the same files.
+        keeper.expire(retention);
+        cycle.host.files = keeper.list();
+        Ok(true)
     }
 
-    /// Whether all complete chunks are on the disk. A snapshot waits for that, because no replay
-    /// emits the events before it again.
-    pub(crate) fn is_durable(&self, tail: &Tail) -> Result<bool, String> {
-        let store = self.store.as_deref();
-        match tail.sealed.is_empty() && store.is_none_or(|it| it.unwritten.is_empty()) {
-            true => Ok(true),
-            false => store.and_then(|it| it.failure.clone()).map_or(Ok(false), Err),
+    /// Takes the module's answer.
+    pub(crate) fn on_sources(&mut self, message: &[u8], cycle: &mut CycleContext<'_>) {
+        let (Ok(message), Some(keeper)) = (FeedSources::decode(message), &mut cycle.files.keeper)
+        else {
+            return;
+        };
+        let sources = Sources::new(&message);
+        keeper.set_sources(&sources.endpoints.iter().map(|it| it.0).collect::<Vec<_>>());
+        if self.fetcher.as_ref().is_none_or(|it| it.sources != sources) {
+            self.fetcher = Some(Box::new(Fetcher::new(sources)));
         }
     }
 
-    /// Nothing is copied during a snapshot, which would otherwise wait for the copies too.
+    #[inline]
+    pub(crate) fn is_used(&self, cycle: &CycleContext<'_>) -> bool {
+        cycle.host.tail.newest() > 0 || !self.reads.is_empty() || self.next_review.is_none()
+    }
+
     pub(crate) fn do_work(
         &mut self,
         cycle: &mut CycleContext<'_>,
-        (is_in_snapshot, now): (bool, Now),
+        now: Now,
         send: &mut dyn FnMut(&ServiceAnswer<'_>) -> bool,
     ) -> Work {
-        let mut work = if is_in_snapshot { Work::NONE } else { self.copy(cycle, now) };
-        let (config, tail) = (cycle.config, &mut cycle.host.tail);
-        if tail.open.before.number > 0 {
-            let store = self.store.get_or_insert_with(|| {
-                let parent = config.feed_directory.as_ref().unwrap_or(&config.directory);
-                let directory = parent.join(format!("feed-{}", config.service_id));
-                Box::new(Store::new(&self.ports, directory, config.feed_rate, now.mono))
-            });
-            work = work.and(store.poll(now.mono, cycle.pending_errors));
-            if store.has_failed_sync {
-                cycle.host.failure.clone_from(&store.failure);
-                work = Work::done(1);
-            } else if store.is_listed {
-                let count = tail.released_chunk_count();
-                work = work.and(Work::done(count));
-                tail.sealed.drain(..count).for_each(|chunk| store.add(chunk));
-            }
+        let work = match cycle.host.tail.open.before.number {
+            0 => Work::NONE,
+            _ => self.keep_files(cycle, now),
+        };
+        let mut next_review = self.next_review.unwrap_or(now.mono);
+        if work.done > 0 {
+            next_review = next_review.min(now.mono + REVIEW_DELAY);
         }
-        if now.mono >= self.next_review
-            || self.store.as_ref().is_some_and(|it| it.is_listed && it.needs_review)
-        {
-            self.next_review = now.mono + REVIEW_INTERVAL;
-            self.review(cycle, now.mono);
+        if now.mono >= next_review {
+            let is_reported = self.review(cycle, now.mono);
+            next_review = now.mono + if is_reported { REVIEW_INTERVAL } else { REVIEW_DELAY };
         }
-        let events = (&cycle.host.tail, self.store.as_deref_mut());
-        work.and(self.reads.serve(events, (config.feed_rate, now.mono), send)).due(self.next_review)
+        self.next_review = Some(next_review);
+        let events = (&cycle.host.tail, cycle.files.keeper.as_deref_mut());
+        work.and(self.reads.serve(events, (cycle.config.feed_rate, now.mono), send))
+            .due(next_review)
     }
 
-    fn review(&mut self, CycleContext { config, host, .. }: &mut CycleContext<'_>, now: Nanos) {
-        let (base, newest) = (host.tail.current().before, host.tail.newest());
-        let (mut before, mut bytes, mut gaps) = (base, 0, 0);
-        if let Some(store) = self.store.as_mut().filter(|it| it.is_listed) {
-            store.needs_review = false;
-            let age = Some(config.feed_age.0.as_millis()).filter(|age| *age > 0);
-            let time_min =
-                age.map_or(i64::MIN, |age| host.timeline.time_before(host.event.millis(), age));
-            let index = &mut store.index;
-            index.review(
-                base,
-                if config.feed_size > 0 { config.feed_size } else { u64::MAX },
-                time_min,
-            );
-            (before, bytes) = (index.after(0).map_or(base, |it| it.before), index.bytes);
-            gaps = index.gaps.iter().filter(|gap| !gap.is_lost).count();
-            self.copier.take_if(|copier| index.gaps.iter().all(|gap| gap.end != copier.end));
-            let is_due = index.gaps.iter().any(|gap| gap.retry_at <= Some(now));
-            if is_due && self.copier.is_none() && host.requests.is_empty() {
-                let question = FeedSources { stream_id: 0, own_endpoint: &[], endpoints: &[] };
-                host.requests.push(&question, host.event.position);
-            }
+    fn keep_files(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
+        let (host, keeper) = (&mut *cycle.host, cycle.files.keeper(now.mono));
+        if self.next_review.is_none() {
+            keeper.adopt(&std::mem::take(&mut host.files));
         }
-        let values = [newest, newest.min(before.number + 1), bytes.cast_signed(), gaps as i64];
-        for (row, value) in [FEED_NEWEST, FEED_OLDEST, FEED_BYTES, FEED_GAPS].iter().zip(values) {
-            host.gauges.change_counter(row, |_| value);
+        let count = host.tail.released_chunk_count();
+        host.tail.sealed.drain(..count).for_each(|chunk| keeper.add(chunk));
+        keeper.set_behind(!host.has_joined_live);
+        let work = keeper.poll(now.mono, cycle.pending_errors).and(Work::done(count));
+        if let Some(failure) = keeper.failure().filter(|it| it.is_fatal) {
+            host.failure = Some(failure.to_string());
+            return Work::done(1);
         }
+        work.and(self.fetcher.as_mut().map_or(Work::NONE, |it| it.poll(cycle, now)))
     }
 
-    fn copy(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
-        let has_room = |it: &&mut Box<Store>| it.unwritten.len() < UNWRITTEN_COPIES_MAX;
-        let Some(store) = self.store.as_mut().filter(has_room) else { return Work::NONE };
-        if let Some(bytes) = self.sources.take().filter(|_| self.copier.is_none())
-            && let Ok(sources) = FeedSources::decode(&bytes)
-            && let Some(gap) = store.index.gaps.iter().min_by_key(|gap| gap.retry_at)
+    /// Deletes what has expired, and shows the state. Returns whether the module knows it.
+    fn review(&mut self, cycle: &mut CycleContext<'_>, now: Nanos) -> bool {
+        let (retention, newest) = (retention(cycle), cycle.host.tail.newest());
+        let has_files = cycle.host.tail.open.before.number > 0;
+        let (summary, failure) = match cycle.files.keeper.as_deref_mut().filter(|_| has_files) {
+            Some(keeper) => {
+                keeper.expire(retention);
+                (keeper.summary(), keeper.failure().map_or(0, |it| if it.is_full { 1 } else { 2 }))
+            }
+            None => (Summary { is_listed: true, oldest: 1, ..Summary::default() }, 0),
+        };
+        let Summary { oldest, bytes, missing_events, lost_events, foreign_files, .. } = summary;
+        let gaps = summary.gaps.max(usize::from(!summary.is_listed));
+        let gaps = if is_bug_injected("ready-without-feed") { 0 } else { gaps as i64 };
+        cycle.counters.on_feed([gaps, missing_events, lost_events, foreign_files as i64, failure]);
+        let values = [newest, newest.min(oldest), bytes.cast_signed()];
+        for (row, value) in [FEED_NEWEST, FEED_OLDEST, FEED_BYTES].iter().zip(values) {
+            cycle.host.gauges.change_counter(row, |_| value);
+        }
+        let position = cycle.host.event.position;
+        if missing_events + lost_events == 0 {
+            (self.fetcher, self.next_question) = (None, None);
+        } else if self.fetcher.is_none() || self.next_question <= Some(now) {
+            let question = FeedSources { stream_id: 0, own_endpoint: &[], endpoints: &[] };
+            cycle.link.try_send(&encoded(&question), position);
+            self.next_question = Some(now + SOURCES_INTERVAL);
+        }
+        let is_incomplete = gaps > 0 || failure > 0;
+        let report = FileReport { service_id: cycle.config.service_id, is_incomplete };
+        if is_incomplete != self.is_reported_incomplete
+            && cycle.link.try_send(&encoded(&report), position)
         {
-            self.copier = Some(Box::new(Copier::new(gap.end, cycle.config.service_id, &sources)));
+            self.is_reported_incomplete = is_incomplete;
         }
-        let Some(copier) = &mut self.copier else { return Work::NONE };
-        let access = (cycle.handle, cycle.config.archive_secret.bytes());
-        match copier.poll(access, now, cycle.pending_errors) {
-            Progress::Copying(work) => return work,
-            Progress::Copied(chunk) => {
-                store.add(chunk);
-                store.needs_review = true;
-            }
-            Progress::Failed { is_lost } => {
-                if let Some(gap) = store.index.gaps.iter_mut().find(|gap| gap.end == copier.end) {
-                    if is_lost
-                        && store.unreadable.is_empty()
-                        && !std::mem::replace(&mut gap.is_lost, true)
-                    {
-                        let number = gap.end.number;
-                        cycle
-                            .pending_errors
-                            .push(format!("no member has event {number} of the feed"));
-                    }
-                    let pause = if gap.is_lost { LOST_RETRY_INTERVAL } else { REVIEW_INTERVAL };
-                    gap.retry_at = Some(now.mono + pause);
-                }
-                self.copier = None;
-            }
-        }
-        Work::done(1)
+        is_incomplete == self.is_reported_incomplete
     }
+}
+
+fn retention(CycleContext { config, host, .. }: &CycleContext<'_>) -> Retention {
+    let age = Some(config.feed_age.0.as_millis()).filter(|age| *age > 0);
+    let time_min = age.map_or(i64::MIN, |age| host.timeline.time_before(host.event.millis(), age));
+    let bytes_max = if config.feed_size > 0 { config.feed_size } else { u64::MAX };
+    Retention { bytes_max, time_min, ..Retention::ALL }
 }

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
+use runtime::snapshot_files::{Keeper, Place};
 use runtime::{Nanos, Work};
 use wire::cluster::feed::{FeedPage, FeedRead, Mark, PageStatus, Start};
 use wire::cluster::query::{AnswerStatus, ServiceAnswer, ServiceQuery, encode_into};
 
-use super::store::Store;
 use super::tail::Tail;
 
 const PAGE_LENGTH: usize = 64 << 10;
@@ -67,7 +67,7 @@ impl Reads {
     /// Sends about one page in all. `send` returns false if it cannot take an answer now.
     pub(super) fn serve(
         &mut self,
-        (tail, mut store): (&Tail, Option<&mut Store>),
+        (tail, mut keeper): (&Tail, Option<&mut Keeper>),
         (bytes_per_second, now): (i64, Nanos),
         send: &mut dyn FnMut(&ServiceAnswer<'_>) -> bool,
     ) -> Work {
@@ -80,7 +80,7 @@ impl Reads {
         self.idle_at = Some(newest);
         self.waiting.retain(|it| {
             let is_late = now >= it.deadline;
-            let page = match look_up(it, tail, store.as_deref_mut()) {
+            let page = match look_up(it, tail, keeper.as_deref_mut()) {
                 Lookup::End(_) if !is_late => return true,
                 Lookup::End(mark) => Ok((PageStatus::Events, mark, &[][..])),
                 Lookup::Page(status, mark, bytes) if sent < PAGE_LENGTH => {
@@ -114,7 +114,7 @@ impl Reads {
     }
 }
 
-fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) -> Lookup<'a> {
+fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, keeper: Option<&'a mut Keeper>) -> Lookup<'a> {
     let FeedRead { start, number, checksum, offset, .. } = waiting.read;
     let (mut chunk, newest) = (tail.current(), tail.newest_released());
     let mut after = match start {
@@ -130,29 +130,29 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) 
         return Lookup::Lacking;
     }
     if after < chunk.before.number {
-        let Some(store) = store.filter(|it| it.is_listed) else { return Lookup::Loading };
-        // A file that is ahead of the replay may be of a history that was lost.
-        let span = store.index.after(after).filter(|it| it.last.number <= chunk.before.number);
-        let edge = span.map_or(chunk.before, |it| it.before);
-        let gap = store.index.gaps.iter().find(|gap| gap.end == edge && !gap.is_lost);
-        match (start, gap) {
-            _ if edge.number <= after => {}
-            _ if store
-                .unreadable
-                .iter()
-                .any(|it| (it.before.number..it.last.number).contains(&after)) =>
-            {
-                return Lookup::Lacking;
-            }
-            (Start::Oldest, _) if gap.is_none_or(|it| it.retry_at.is_some()) => after = edge.number,
-            (Start::File, _) | (_, None) => return Lookup::Page(PageStatus::Missing, edge, &[]),
-            (_, Some(_)) => return Lookup::Lacking,
+        let Some(keeper) = keeper else { return Lookup::Loading };
+        let (edge, place) = first_kept(keeper, after, start == Start::Oldest);
+        if edge > after && start != Start::Oldest {
+            let mark = Mark { number: edge, ..Mark::default() };
+            return Lookup::Page(PageStatus::Missing, mark, &[]);
         }
-        match span.map_or(Some(chunk), |span| store.load(span)) {
-            Some(loaded) => chunk = loaded,
-            None => return Lookup::Loading,
+        after = edge;
+        match place {
+            Some(Place::File(span)) => {
+                let Some(content) = keeper.load(span) else { return Lookup::Loading };
+                let mut intact = content.intact.iter();
+                let found = intact.find(|it| (it.before.number..it.last.number).contains(&after));
+                match found.filter(|_| start != Start::File || content.is_whole()) {
+                    Some(found) => chunk = found,
+                    None => return Lookup::Lacking,
+                }
+            }
+            Some(_) => return Lookup::Lacking,
+            None if after < chunk.before.number => return Lookup::Loading,
+            None => {}
         }
     }
+    // Members of earlier versions copy files in this way.
     if start == Start::File {
         let is_same = (chunk.last.number, chunk.last.checksum) == (number, checksum);
         return match chunk.bytes.get(offset.cast_unsigned() as usize..).filter(|_| is_same) {
@@ -171,5 +171,17 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, store: Option<&'a mut Store>) 
         _ if differs => Lookup::Page(PageStatus::OtherHistory, mark, &[]),
         [] => Lookup::End(mark),
         _ => Lookup::Page(PageStatus::Events, mark, bytes),
+    }
+}
+
+/// Skips the events after this number that are gone, and with `skips_tried` also those that the
+/// members which answer lack. Returns the last number that is skipped, and what follows it.
+fn first_kept(keeper: &Keeper, mut after: i64, skips_tried: bool) -> (i64, Option<Place>) {
+    loop {
+        after = match keeper.place(after) {
+            Some(Place::Gone(until)) => until,
+            Some(Place::Lacking { until, is_tried: true }) if skips_tried => until,
+            place => return (after, place),
+        };
     }
 }

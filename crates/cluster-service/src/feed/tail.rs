@@ -2,71 +2,19 @@
 
 use std::collections::VecDeque;
 
-use wire::cluster::feed::{FeedTail, HEADER_LENGTH, Mark};
+use runtime::snapshot_files::Chunk;
+use wire::cluster::feed::{FeedTail, Mark};
 
 /// A chunk ends with its hour at the latest, so that old events of a quiet feed can be deleted.
 const HOUR_MS: i64 = 3_600_000;
 /// A record of a snapshot has this many bytes of events, and so fits into the shortest terms.
 const PIECE_LENGTH: usize = 4096;
 
-/// Consecutive events: the content of one file. All members end their chunks at the same events.
-#[derive(Default)]
-pub(crate) struct Chunk {
-    pub(super) before: Mark,
-    pub(crate) last: Mark,
-    pub(super) bytes: Vec<u8>,
-    /// Where each event ends in `bytes`.
-    ends: Vec<usize>,
-}
-
-impl Chunk {
-    pub(super) fn after(before: Mark) -> Self {
-        Self { before, last: before, ..Self::default() }
-    }
-
-    /// Appends stored bytes, and checks the events that they complete.
-    pub(super) fn extend(&mut self, bytes: &[u8]) {
-        self.bytes.extend_from_slice(bytes);
-        let mut rest = &self.bytes[self.start(self.ends.len())..];
-        while self.last.take(&mut rest).is_some() {
-            self.ends.push(self.bytes.len() - rest.len());
-        }
-    }
-
-    /// Whether all bytes belong to checked events.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.start(self.ends.len()) == self.bytes.len()
-    }
-
-    /// The end of event `after`, and the events up to `last` that fit into `length` from there, at
-    /// least one.
-    pub(super) fn page(&self, (after, last): (i64, i64), length: usize) -> (Mark, &[u8]) {
-        let index_of = |number: i64| {
-            usize::try_from(number - self.before.number).unwrap_or(0).min(self.ends.len())
-        };
-        let after = after.min(last);
-        let index = index_of(after);
-        let stored = |index| Mark::stored(after, &self.bytes[self.start(index)..]);
-        let start = self.start(index);
-        let count = self.ends.partition_point(|end| *end <= start + length).max(index + 1);
-        let events = &self.bytes[start..self.start(count.min(index_of(last)))];
-        (index.checked_sub(1).and_then(stored).unwrap_or(self.before), events)
-    }
-
-    fn start(&self, index: usize) -> usize {
-        index.checked_sub(1).map_or(0, |it| self.ends[it])
-    }
-
-    fn events(&self) -> impl Iterator<Item = &[u8]> {
-        (0..self.ends.len()).map(|it| &self.bytes[self.start(it) + HEADER_LENGTH..self.ends[it]])
-    }
-}
-
 /// The newest events. A snapshot has the open chunk, so a member that starts from that of another
 /// member writes the same files from there on.
 pub(crate) struct Tail {
     pub(crate) open: Chunk,
-    /// Complete chunks, until the store takes them.
+    /// Complete chunks, until the keeper takes them.
     pub(crate) sealed: VecDeque<Chunk>,
     pub(crate) chunk_length: usize,
     /// Events after this number wait for a fingerprint. They are neither served nor stored.
@@ -88,8 +36,7 @@ impl Tail {
             next.bytes.reserve(length + length / 8);
             self.sealed.push_back(std::mem::replace(&mut self.open, next));
         }
-        self.open.last.append(time, event, &mut self.open.bytes);
-        self.open.ends.push(self.open.bytes.len());
+        self.open.push(time, event);
     }
 
     #[inline]
@@ -102,7 +49,7 @@ impl Tail {
         self.newest().min(self.released)
     }
 
-    /// How many of the complete chunks the store may take.
+    /// How many of the complete chunks the keeper may take.
     pub(super) fn released_chunk_count(&self) -> usize {
         self.sealed.partition_point(|it| it.last.number <= self.released)
     }

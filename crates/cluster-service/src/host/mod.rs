@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use client::Handle;
 use runtime::{Now, Work};
 use wire::bytes::SemanticVersion;
+use wire::cluster::files::FileList;
 use wire::cluster::fingerprint::{Receipt, SnapshotFingerprint};
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::{
@@ -60,6 +61,8 @@ pub(crate) struct Host {
     pub(crate) gauges: Gauges,
     pub(crate) tail: Tail,
     pub(crate) timeline: Timeline,
+    /// The files of the snapshot that is loaded, or written.
+    pub(crate) files: FileList,
     /// Used while a snapshot is loaded.
     pub(crate) pieces: Joiner,
     pub(crate) failure: Option<String>,
@@ -118,6 +121,7 @@ impl Host {
             gauges: Gauges::default(),
             tail: Tail::default(),
             timeline: Timeline::default(),
+            files: FileList::default(),
             pieces: Joiner::default(),
             failure: None,
             is_running: false,

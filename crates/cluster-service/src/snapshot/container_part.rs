@@ -1,9 +1,10 @@
 //! Writes and reads the container's own part of a snapshot: a begin marker, the open sessions, the
-//! newest events of the feed, the timeline, the confirmed hash and an end marker. The service's
-//! part follows.
+//! newest events of the feed, the timeline, the list of files, the confirmed hash and an end
+//! marker. The service's part follows.
 
 use wire::cluster::TimeUnit;
 use wire::cluster::feed::FeedTail;
+use wire::cluster::files::FileMessage;
 use wire::cluster::fingerprint::SnapshotFingerprint;
 use wire::cluster::snapshot::{
     ClientSession, SNAPSHOT_TYPE_SERVICE, SnapshotMark, SnapshotMarker, SnapshotRecord,
@@ -43,6 +44,11 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
     let (stretches, timeline) = host.timeline.records(host.event.time);
     stretches.for_each(|record| write_message(&mut writer, &record));
     timeline.iter().for_each(|record| write_message(&mut writer, record));
+    host.files.write(|record| match record {
+        FileMessage::SnapshotFileList(it) => write_message(&mut writer, it),
+        FileMessage::SnapshotFile(it) => write_message(&mut writer, it),
+        _ => {}
+    });
     host.gate.record().iter().for_each(|record| write_message(&mut writer, record));
     write_message(&mut writer, &marker(SnapshotMark::End));
 }
@@ -97,6 +103,9 @@ pub(crate) fn read(
         (LoadProgress::Sessions, Some(SnapshotRecord::SnapshotMarker(marker)))
             if marker.mark == SnapshotMark::End =>
         {
+            if host.files.needs_unknown_file {
+                return Err("it needs files of a kind that only a later version knows".to_string());
+            }
             let whole = host.tail.open.is_whole().then_some(LoadProgress::ServiceState);
             whole.ok_or_else(|| "the events of the feed are damaged".to_string())
         }
@@ -114,6 +123,7 @@ pub(crate) fn read(
         (LoadProgress::Sessions, None) => {
             FeedTail::decode(message).into_iter().for_each(|record| host.tail.restore(record));
             host.restore_timeline(message);
+            host.files.read(message);
             if let Ok(record) = SnapshotFingerprint::decode(message) {
                 host.on_snapshot_fingerprint(record)?;
             }

@@ -20,7 +20,6 @@ use client::Handle;
 use runtime::{Nanos, Now, Work};
 
 use crate::container::config::Config;
-use crate::feed::Feed;
 use crate::host::Host;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
@@ -78,6 +77,10 @@ impl SnapshotTask {
         self.is_cancelled = true;
     }
 
+    pub(crate) const fn awaits_feed(&self) -> bool {
+        matches!(self.stage, Stage::AwaitingFeed)
+    }
+
     pub(crate) const fn started(&self) -> Nanos {
         self.started
     }
@@ -88,11 +91,11 @@ impl SnapshotTask {
         &mut self,
         config: &Config,
         handle: &Handle,
-        (host, feed): (&mut Host, &Feed),
+        (host, is_feed_durable): (&mut Host, Result<bool, String>),
         now: Now,
     ) -> Progress {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::AwaitingFeed => match feed.is_durable(&host.tail) {
+            Stage::AwaitingFeed => match is_feed_durable {
                 _ if self.is_cancelled => return Progress::Failed(CANCELLED.to_string()),
                 Ok(true) if host.has_unfinished_snapshot() => {
                     let finishing = Finishing::new(PendingSnapshot::default(), now);

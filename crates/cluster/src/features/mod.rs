@@ -10,6 +10,7 @@ pub mod clocks;
 pub(crate) mod corruption;
 mod diagnosis;
 pub mod disk_space;
+pub(crate) mod files;
 #[doc(hidden)]
 pub mod fingerprints;
 pub mod identity;
@@ -63,6 +64,7 @@ features! { |member, start|
     progress: progress::ProgressWatch => default();
     identity: identity::IdentityKeeper => new(member, start.identity, start.ports, start.now);
     backup_server: backup_server::Backups => default();
+    files: files::FileRelay => default();
     retention: retention::Retention => new(member, start.ports, start.archive);
     operators: operators::Operators => new(member);
     queries: queries::Queries => new(member);

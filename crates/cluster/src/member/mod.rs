@@ -29,6 +29,7 @@ use crate::log::archive::LogArchive;
 use crate::options::config::{Config, Settings};
 use crate::transport::peers::Peers;
 use crate::transport::services::Services;
+use crate::transport::services::files::FileRequests;
 use clients::Clients;
 use counter_set::CounterSet;
 use counters::Gauges;
@@ -76,6 +77,8 @@ pub(crate) struct Facts {
     pub(crate) joiner_status: Option<Status>,
     /// The message with which the member ends if its archive or storage is lost.
     pub(crate) storage_failure: Option<String>,
+    /// Authorised requests for files of this member, until they are passed to its containers.
+    pub(crate) file_requests: FileRequests,
     service_positions: ServicePositions,
 }
 

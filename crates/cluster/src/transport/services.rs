@@ -2,6 +2,7 @@
 //! one subscription for messages of services and tools.
 
 pub mod codec;
+pub(crate) mod files;
 
 use std::collections::VecDeque;
 
@@ -12,6 +13,7 @@ use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
+use wire::cluster::files::FileMessage;
 use wire::cluster::fingerprint::StateVote;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::{ReleaseReport, RulesReport};
@@ -22,6 +24,7 @@ use wire::message::Message as _;
 use wire::position::StreamId;
 
 use codec::{FromService, LogSource};
+use files::ServiceFiles;
 
 use crate::options::config::ChannelsConfig;
 use crate::options::members::ClusterMember;
@@ -131,13 +134,14 @@ pub struct Services {
     release: Vec<u8>,
     /// Whether a container has asked from where to copy events.
     pub(crate) wants_feed_sources: bool,
+    pub(crate) files: ServiceFiles,
     /// At most two messages of a service that needs a later snapshot, until they are taken.
     pub(crate) later_snapshot: VecDeque<Vec<u8>>,
     buffer: Vec<u8>,
 }
 
 impl Services {
-    const fn new(handle: Handle, publication: Publication, subscription: Subscription) -> Self {
+    fn new(handle: Handle, publication: Publication, subscription: Subscription) -> Self {
         Self {
             handle,
             publication,
@@ -151,6 +155,7 @@ impl Services {
             rules: None,
             release: Vec::new(),
             wants_feed_sources: false,
+            files: ServiceFiles::default(),
             later_snapshot: VecDeque::new(),
             buffer: Vec::new(),
         }
@@ -195,6 +200,9 @@ impl Services {
                     }
                     Ok(None) if FeedSources::decode(message.payload()).is_ok() => {
                         self.wants_feed_sources = true;
+                    }
+                    Ok(None) if matches!(FileMessage::decode(message.payload()), Ok(Some(_))) => {
+                        self.files.on_message(message.payload());
                     }
                     Ok(None) => match StateVote::decode(message.payload()) {
                         Ok(vote) => {

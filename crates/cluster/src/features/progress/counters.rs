@@ -21,7 +21,7 @@ wire::counters! {
     /// The leader; -1 if not known.
     LEADER_ID = types::LEADER_ID_TYPE.0, "Cluster leader member id";
     /// One for each member, which the label names: 0 sound, -1 not heard, -2 in an election, -3 not
-    /// known, else the cause of its stall.
+    /// known, -4 lacks events of the feed, else the cause of its stall.
     CONDITION = types::MEMBER_CONDITION_TYPE.0, "Cluster member condition";
     /// How often this member gave up its leadership because it was stalled.
     GIVE_WAY_COUNT = types::GIVE_WAY_COUNT_TYPE.0, "Cluster give way count";

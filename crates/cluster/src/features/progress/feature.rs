@@ -71,6 +71,7 @@ impl ProgressWatch {
     fn observe(&mut self, member: &mut Member, now: Now) -> Observation {
         let mut observation = Observation::default();
         observation.service_position = member.service_position(now);
+        observation.is_incomplete = !member.services.files.incomplete.is_empty();
         let Member { handle, core, log, config, facts, .. } = member;
         observation.received_position =
             log.leader_image().and_then(|it| self.driver.received_position(handle, it));
