@@ -2,6 +2,7 @@
 //! counters.
 
 mod backup;
+mod feed;
 mod remote;
 mod snapshot_join;
 
@@ -45,9 +46,10 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     /// Exit with 1 if PLACE is not ready. Without this flag, the exit code is 1 for a member that
-    /// is stopped or in an election. With this flag, it is also 1 for a stalled member, for a
-    /// cluster that is suspended or commits nothing, for a standalone driver or archive that is not
-    /// running, and for a backup that is stopped or whose copy is more than 10 s old.
+    /// is stopped or in an election. With this flag, it is also 1 for a member that is stalled
+    /// or lacks events, for a cluster that is suspended or commits nothing, for a standalone driver
+    /// or archive that is not running, and for a backup that is stopped or whose copy is more than
+    /// 10 s old.
     #[arg(long)]
     check: bool,
     /// Like --check, but first wait up to SECONDS for the check to pass.
@@ -314,7 +316,7 @@ fn health(status: &Status) -> String {
     for stall in status.stalls.iter().filter(|stall| !summary.contains(&stall.text)) {
         text += &format!("stall      {}\n", stall.text);
     }
-    text
+    text + &feed::describe(status)
 }
 
 /// Lists all entries of `recording.log`, also invalid ones. Does not create or repair the file.

@@ -1,5 +1,6 @@
 //! `coracle doctor`: finds out why a node would not start on this host, or would be slow.
 
+mod feed;
 mod host;
 mod keys;
 mod network;
@@ -35,7 +36,7 @@ enum Verdict {
     Ok(String),
     /// The node would start, but may be slow or unreliable.
     Warning(String),
-    /// The node would not start.
+    /// The node would not start, or cannot write its files.
     Failure(String),
 }
 
@@ -96,6 +97,7 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
         ("clock", host::check_clock(&config.cluster.member.directory)),
         ("CPU", host::check_cpu(&config)),
     ]);
+    checks.extend(feed::check(&config).map(|verdict| ("feed", verdict)));
     checks
 }
 

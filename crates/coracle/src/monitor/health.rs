@@ -10,6 +10,7 @@ use runtime::Nanos;
 use wire::cluster::progress::StallCause;
 use wire::cluster::snapshot_join::JoinPhase;
 
+use super::feed;
 use super::status::{
     ClusterState, Condition, ConsensusStatus, Phase, Progress, ServiceState, Stall, Status, Summary,
 };
@@ -58,12 +59,19 @@ impl History {
 pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &History) {
     let member_id = status.member.as_ref().and_then(|member| member.member_id);
     let (mut problem, mut needs_restart) = (None, false);
+    let unwritable = feed::why_unwritable(&status.feeds);
     if let Some(consensus) = status.member.as_mut().and_then(|it| it.consensus.as_mut()) {
         set_service_states(consensus);
         if let Some(progress) = &consensus.progress {
             status.stalls = find_stalls(consensus, progress, member_id);
+            let is_waiting = |it: &&mut Stall| it.is_own && it.cause == StallCause::Service.name();
+            for (stall, cause) in status.stalls.iter_mut().filter(is_waiting).zip(&unwritable) {
+                stall.text.clone_from(cause);
+            }
             status.summary = summarize(consensus, progress, &status.stalls);
-            needs_restart = failure.is_none() && can_restart_help(consensus, progress, history);
+            needs_restart = failure.is_none()
+                && unwritable.is_none()
+                && can_restart_help(consensus, progress, history);
         }
         let stall = status.stalls.iter().find(|it| it.is_own || it.cause == COMMIT_CAUSE);
         problem = stall.map(|stall| stall.text.clone()).or_else(|| why_not_in_service(consensus));
@@ -71,7 +79,14 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
     status.needs_restart = needs_restart;
     status.is_healthy = failure.is_none() && !needs_restart;
     let backup_problem = || status.backup.as_ref().and_then(super::backup::why_not_ready);
-    status.problem = failure.or(problem).or_else(backup_problem);
+    let problem = failure.or(unwritable).or(problem).or_else(backup_problem);
+    status.problem = problem.or_else(|| feed::why_incomplete(&status.feeds));
+    if let (Some(loss), Some(summary)) = (feed::loss(status), &mut status.summary) {
+        summary.text += &format!("; {loss}");
+        if summary.state == ClusterState::Sound {
+            summary.state = ClusterState::Degraded;
+        }
+    }
     status.is_ready = status.problem.is_none();
 }
 
@@ -221,7 +236,8 @@ fn summarize(
         progress.members.iter().filter(|peer| conditions.contains(&peer.condition)).count()
     };
     let total = progress.members.len();
-    if consensus.phase != Phase::InService && count(&[Condition::Sound]) == 0 {
+    if consensus.phase != Phase::InService && count(&[Condition::Sound, Condition::Incomplete]) == 0
+    {
         let heard = total - count(&[Condition::Unheard, Condition::Unknown]);
         return no_answers(&format!("no leader is known, {heard} of {total} members heard"));
     }

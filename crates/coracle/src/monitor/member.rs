@@ -240,6 +240,7 @@ fn peer(record: &CounterRecord) -> Peer {
         MemberCondition::Stalled(cause) => (Condition::Stalled, cause.code()),
         MemberCondition::Unheard => (Condition::Unheard, 0),
         MemberCondition::Electing => (Condition::Electing, 0),
+        MemberCondition::Incomplete => (Condition::Incomplete, 0),
         _ => (Condition::Unknown, 0),
     };
     let host = label_value(record, "endpoint=").and_then(|it| Some(it.rsplit_once(':')?.0.into()));

@@ -60,6 +60,12 @@ pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
     }
     if let Some(backup) = &status.backup {
         add_backup(&mut metrics, backup);
+        // The services of a standby.
+        for ids in super::feed::containers(counters, None) {
+            let labels: Labels<'_> = &[("cluster_id", &ids[0]), ("service_id", &ids[1])];
+            let key = ids.map(i32::to_le_bytes).concat();
+            metrics.add_section(table::service::COUNTERS, labels, counters, &key);
+        }
     }
     metrics.families.into_values().collect()
 }

@@ -16,6 +16,7 @@ pub mod console;
 mod counters;
 mod event_writer;
 mod events;
+mod feed;
 mod health;
 mod http;
 mod marks;
@@ -48,8 +49,8 @@ pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
     ArchiveStatus, BackupStatus, ClusterState, CommitLatency, Condition, ConsensusStatus,
-    DriverStatus, EncryptionStatus, Follower, Join, MemberStatus, Peer, Phase, Progress,
-    ServiceState, ServiceStatus, Stall, Status, Summary,
+    DriverStatus, EncryptionStatus, FeedStatus, Follower, Join, MemberStatus, Peer, Phase,
+    Progress, ServiceState, ServiceStatus, Stall, Status, Summary,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 

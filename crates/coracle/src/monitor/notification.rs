@@ -19,7 +19,9 @@ pub(super) fn assignments(status: &Status) -> String {
         // `Status::is_ready` is false. Otherwise the restart of a member would not complete until
         // the cluster is resumed.
         let knows_leader = consensus.is_some_and(|it| it.leader_member_id.is_some());
-        let is_member_sound = knows_leader && !status.stalls.iter().any(|stall| stall.is_own);
+        let has_events = status.feeds.iter().all(|it| it.gap_count == 0);
+        let is_member_sound =
+            knows_leader && has_events && !status.stalls.iter().any(|stall| stall.is_own);
         // The first copy of a standby may take longer than systemd waits for a start.
         if status.is_ready || is_member_sound || status.backup.is_some() {
             text += "READY=1\n";

@@ -129,6 +129,10 @@ impl Observer {
         }
         let time_ms = now.epoch_millis();
         let mut status = Status { time_ms, driver, archive, member, backup, ..Status::default() };
+        if status.consensus().is_some() || status.backup.is_some() {
+            let cluster_id = status.member.as_ref().map(|it| it.cluster_id);
+            status.feeds = super::feed::read(&counters, cluster_id);
+        }
         judge(&mut status, problems.into_iter().next(), &self.history);
         self.state_counters = state_counters(&counters);
         Sample { status, counters }

@@ -129,7 +129,8 @@ fn newest_errors(place: &Place) -> Vec<Value> {
 
 fn health_response(has_passed: bool, status: &Status) -> Response {
     if has_passed {
-        return Response::text("200 OK", "ok");
+        let loss = super::feed::loss(status).map(|it| format!("ok, but {it}"));
+        return Response::text("200 OK", loss.as_deref().unwrap_or("ok"));
     }
     Response::text("503 Service Unavailable", status.problem.as_deref().unwrap_or_default())
 }

@@ -17,8 +17,9 @@ pub struct Status {
     /// Whether all parts run, and `needs_restart` is false.
     pub is_healthy: bool,
     /// Whether all parts run and are ready. A member is ready if it is the leader or follows one
-    /// and is not stalled, and its cluster commits and is not suspended. A backup is ready if its
-    /// copy was complete a few seconds ago. A driver or an archive is ready as soon as it runs.
+    /// and is not stalled, it has all events that can be had, and its cluster commits and is not
+    /// suspended. A backup is ready if its copy was complete a few seconds ago. A driver or an
+    /// archive is ready as soon as it runs.
     pub is_ready: bool,
     /// Why `is_ready` is false; `None` if it is true.
     pub problem: Option<String>,
@@ -38,6 +39,9 @@ pub struct Status {
     /// `None` unless the place is a backup or a standby.
     #[serde(default)]
     pub backup: Option<BackupStatus>,
+    /// One for each service of a member or a standby that has events, or has not started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub feeds: Vec<FeedStatus>,
 }
 
 impl Status {
@@ -75,7 +79,7 @@ pub struct Summary {
 pub enum ClusterState {
     /// All members are sound.
     Sound,
-    /// Some members are not sound.
+    /// Some members are not sound, or events are lost.
     Degraded,
     /// Clients get no answers, as far as this member can tell.
     NoAnswers,
@@ -324,6 +328,7 @@ pub enum Condition {
     Stalled,
     Unheard,
     Electing,
+    Incomplete,
     #[default]
     #[serde(other)]
     Unknown,
@@ -338,6 +343,7 @@ impl Condition {
             Self::Stalled => "stalled",
             Self::Unheard => "unheard",
             Self::Electing => "electing",
+            Self::Incomplete => "incomplete",
             Self::Unknown => "unknown",
         }
     }
@@ -401,6 +407,27 @@ pub struct ServiceStatus {
     /// Time for which the service has stood still although it has work. The member measures only
     /// its slowest service, so this is 0 for the others. `None` without [`Progress`].
     pub wait_ms: Option<i64>,
+}
+
+/// The events that a member or a standby keeps for a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FeedStatus {
+    pub service_id: i32,
+    pub oldest_event: i64,
+    pub newest_event: i64,
+    /// Length of the files.
+    pub bytes: i64,
+    /// Runs of events that are not copied yet; 1 until the files are listed.
+    pub gap_count: i64,
+    /// The events in those runs. Other members may have them.
+    pub missing_event_count: i64,
+    /// Events that the retention would keep, and that no member has.
+    pub lost_event_count: i64,
+    /// Files that do not lead to the newest event, and are not served.
+    pub foreign_file_count: i64,
+    /// Why the files cannot be written.
+    pub write_failure: Option<String>,
 }
 
 /// What a service is doing. Only a member with [`Progress`] finds a service behind or stalled.
