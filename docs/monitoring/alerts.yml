@@ -101,6 +101,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive of {{ $labels.instance }} has a corrupt recording"
+      - alert: CoraclePieceLost
+        expr: coracle_member_lost_holes > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "No member has a piece that is damaged on {{ $labels.instance }}"
       - alert: CoracleBackupOld
         expr: >-
           coracle_backup_age_seconds > 60 and coracle_backup_complete == 1

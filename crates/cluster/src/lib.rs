@@ -23,7 +23,7 @@ mod testing;
 mod transport;
 
 #[doc(hidden)]
-pub use features::{clocks, fingerprints, operators::control, rules};
+pub use features::{clocks, fingerprints, operators::control, repair, rules};
 pub use features::{retention, statistics, transfer};
 pub use member::counters;
 pub use member::launch::{ConsensusModule, LaunchError, launch};

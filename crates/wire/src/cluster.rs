@@ -50,6 +50,8 @@ pub mod progress;
 pub mod proof;
 pub mod query;
 pub mod recording_log;
+#[doc(hidden)]
+pub mod repair;
 pub mod retention;
 pub mod rules;
 pub mod service;

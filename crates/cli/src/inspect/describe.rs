@@ -127,6 +127,7 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
     match (status.consensus(), DriverDirectory::open(&member.aeron_directory)) {
         (Some(consensus), _) => {
             text += &(counters(consensus) + &format(consensus) + &clock(consensus));
+            text.extend(consensus.damage().map(|damage| format!("damage     {damage}\n")));
             text.extend(consensus.join.as_ref().map(snapshot_join::describe));
             text += &(leadership(consensus) + &health(&status) + &encryption(&status));
         }

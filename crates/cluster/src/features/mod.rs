@@ -7,7 +7,6 @@
 pub mod backup_server;
 #[doc(hidden)]
 pub mod clocks;
-pub(crate) mod corruption;
 mod diagnosis;
 pub mod disk_space;
 pub(crate) mod files;
@@ -18,6 +17,8 @@ mod interface;
 pub(crate) mod operators;
 pub(crate) mod progress;
 pub(crate) mod queries;
+#[doc(hidden)]
+pub mod repair;
 pub(crate) mod replacement;
 pub mod retention;
 #[doc(hidden)]
@@ -43,6 +44,7 @@ pub(crate) struct Start<'a> {
     pub(crate) archive: archive_client::Config,
     pub(crate) identity: IdentityStore,
     pub(crate) join: snapshot_join::Progress,
+    pub(crate) repair: repair::Repair,
     pub(crate) replacements: replacement::ReplacementExchange,
     pub(crate) now: Now,
 }
@@ -51,7 +53,7 @@ pub(crate) struct Start<'a> {
 features! { |member, start|
     statistics: statistics::Statistics => default();
     disk_space: disk_space::DiskSpace => new(start.ports);
-    corruption: corruption::CorruptionWatch => default();
+    repair: repair::RepairFeature => new(start.repair);
     diagnosis: diagnosis::Diagnosis => new(member);
     snapshot_check: snapshot_check::SnapshotValidation => default();
     clocks: clocks::Clocks => default();

@@ -52,8 +52,8 @@ pub(crate) struct FetchedSnapshot {
     pub(crate) log: RecordingId,
     pub(crate) terms: Vec<TermRecord>,
     pub(crate) snapshots: Vec<SnapshotEntry>,
-    /// The service cannot execute the old log, and has loaded this snapshot on trial.
-    pub(crate) is_tried: bool,
+    /// The old log cannot be executed up to the snapshot: it has a hole, or needs other rules.
+    pub(crate) is_log_unusable: bool,
 }
 
 impl Signature {
@@ -87,7 +87,7 @@ impl Journal {
         write_list(&mut bytes, fetched.map_or(&[], |it| &it.snapshots), |it| {
             [it.recording_id.0, it.term.0, it.position.0, it.timestamp, it.service_id.into()]
         });
-        if fetched.is_some_and(|it| it.is_tried) {
+        if fetched.is_some_and(|it| it.is_log_unusable) {
             bytes.extend(1_i64.to_le_bytes());
         }
         bytes
@@ -126,13 +126,13 @@ impl Journal {
                 service_id: service_id.try_into().ok()?,
             })
         })?;
-        let is_tried = words.next() == Some(1);
+        let is_log_unusable = words.next() == Some(1);
         let fetched = log.first().map(|&(source, log)| FetchedSnapshot {
             source,
             log,
             terms,
             snapshots,
-            is_tried,
+            is_log_unusable,
         });
         Some(Self { copies, replaced, fetched })
     }
@@ -226,7 +226,7 @@ mod tests {
             log: RecordingId(8),
             terms,
             snapshots,
-            is_tried: false,
+            is_log_unusable: false,
         };
         Journal {
             copies: vec![Signature([107, -5, 3])],
@@ -239,7 +239,7 @@ mod tests {
     fn a_journal_is_read_back_until_it_is_removed() {
         let file = JournalFile::new(&testing::ports().1, Path::new("/"));
         assert_eq!(file.read().unwrap(), None);
-        let tried = complete().fetched.map(|it| FetchedSnapshot { is_tried: true, ..it });
+        let tried = complete().fetched.map(|it| FetchedSnapshot { is_log_unusable: true, ..it });
         for fetched in [None, complete().fetched, tried] {
             let journal = Journal { fetched, ..complete() };
             file.store(&journal).unwrap();

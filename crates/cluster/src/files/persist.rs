@@ -112,6 +112,11 @@ impl Persister {
         &self.recording_log
     }
 
+    /// See [`RecordingLog::set_damaged`]. Writes nothing.
+    pub(crate) fn set_damaged(&mut self, recording_ids: impl Iterator<Item = RecordingId>) {
+        self.recording_log.set_damaged(recording_ids);
+    }
+
     /// Makes the first record in the core's queue durable. Call it with the same record until it
     /// returns [`Outcome::Done`].
     ///

@@ -54,6 +54,8 @@ pub struct RecordingLog {
     /// Offsets of removed entries. The entries of new snapshots reuse them.
     free_offsets: Vec<u64>,
     is_new: bool,
+    /// Recordings with holes. The file does not say so, since a repair may close them.
+    damaged: Vec<RecordingId>,
 }
 
 /// Recording id in a term entry that was written before the recording of the log existed. A leader
@@ -138,7 +140,8 @@ impl RecordingLog {
             findings = file.open_log_with(entries::check_foreign_change)?;
         }
         let Entries { terms, snapshots, end, free_offsets } = Entries::read(&file.content()?)?;
-        Ok((Self { file, terms, snapshots, end, free_offsets, is_new }, findings))
+        let damaged = Vec::new();
+        Ok((Self { file, terms, snapshots, end, free_offsets, is_new, damaged }, findings))
     }
 
     /// Makes all changes durable. Blocks.
@@ -156,7 +159,7 @@ impl RecordingLog {
     pub fn read(files: &Arc<dyn Files>, directory: &Path) -> Result<Self, RecordingLogError> {
         let file = WalFile::open(files, &directory.join(FILE_NAME))?;
         let Entries { terms, snapshots, end, free_offsets } = Entries::read(&file.content()?)?;
-        Ok(Self { file, terms, snapshots, end, free_offsets, is_new: false })
+        Ok(Self { file, terms, snapshots, end, free_offsets, is_new: false, damaged: Vec::new() })
     }
 
     /// Truncates the file at the first incomplete entry, which a torn write has left. Otherwise a
@@ -198,18 +201,36 @@ impl RecordingLog {
         self.terms.iter().map(|term| term.record).collect()
     }
 
-    /// The valid snapshot entries. Their order does not show their age.
+    /// The valid snapshot entries, without those that a running member has found damaged. Their
+    /// order does not show their age.
     #[must_use]
     pub fn snapshots(&self) -> Vec<SnapshotEntry> {
-        let valid = self.snapshots.iter().filter(|snapshot| snapshot.is_valid);
-        valid.map(|snapshot| snapshot.entry).collect()
+        self.valid_snapshots().filter(|entry| !self.damaged.contains(&entry.recording_id)).collect()
+    }
+
+    /// Like [`Self::snapshots`], with the damaged ones.
+    pub(crate) fn valid_snapshots(&self) -> impl Iterator<Item = SnapshotEntry> {
+        self.snapshots.iter().filter(|snapshot| snapshot.is_valid).map(|snapshot| snapshot.entry)
+    }
+
+    pub(crate) fn valid_snapshot(&self, recording_id: RecordingId) -> Option<SnapshotEntry> {
+        self.valid_snapshots().find(|entry| entry.recording_id == recording_id)
+    }
+
+    /// Hides the snapshots in these recordings, and no others, from [`Self::snapshots`].
+    pub(crate) fn set_damaged(&mut self, recording_ids: impl Iterator<Item = RecordingId>) {
+        self.damaged.clear();
+        self.damaged.extend(recording_ids);
+    }
+
+    pub(crate) fn has_damaged_snapshot(&self) -> bool {
+        self.damaged.iter().any(|&id| self.has_snapshot(id))
     }
 
     /// Whether a recording holds a valid snapshot.
     #[must_use]
     pub fn has_snapshot(&self, recording_id: RecordingId) -> bool {
-        let mut valid = self.snapshots.iter().filter(|snapshot| snapshot.is_valid);
-        valid.any(|snapshot| snapshot.entry.recording_id == recording_id)
+        self.valid_snapshot(recording_id).is_some()
     }
 
     /// The recording of the log, if a term names it.

@@ -450,6 +450,19 @@ impl LogArchive {
         Some((recording.start_position, recording.stop_position?))
     }
 
+    /// The session with the archive, and the description of the log's recording when it last
+    /// stopped.
+    pub(crate) const fn archive_and_recording(
+        &mut self,
+    ) -> (&mut ArchiveClient, Option<&Recording>) {
+        (&mut self.environment.archive, self.recording.as_ref())
+    }
+
+    /// Called when the repair of the last frame has moved the end of the stopped recording.
+    pub(crate) fn correct_stop_position(&mut self, stop: Position) {
+        self.recording.iter_mut().for_each(|recording| recording.stop_position = Some(stop));
+    }
+
     /// The start position of this member's recording of the log, as the archive reported it when
     /// the recording last stopped; 0 without a recording.
     pub(crate) fn start_position(&self) -> Position {

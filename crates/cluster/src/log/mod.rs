@@ -3,3 +3,4 @@
 pub mod archive;
 pub mod follower;
 pub mod publisher;
+pub(crate) mod seed;

@@ -6,9 +6,9 @@
 //! AddingResources  adds the streams and counters of the module
 //! Replacing        asks the members for consent to replace a machine (`coracle.cluster.replace`)
 //! ConnectArchive   connects to the archive
-//! LookUp           finds the log's recording in the archive, and truncates it if it is corrupt
+//! LookUp           finds the log's recording in the archive, and the holes of the recordings
 //! SnapshotJoin     installs another member's snapshot, if the leader has purged the needed log
-//! Loading          checks the snapshots, and loads the module's snapshot
+//! Loading          checks and repairs the snapshots, and loads the module's snapshot
 //! Running          runs the module
 //! Restarting       waits for the services to end, after the running module has fetched a snapshot
 //! Ended            has ended, or could not start
@@ -52,8 +52,8 @@ const STREAMS_PER_CLUSTER: i32 = 100;
 /// How often the module checks whether the driver has freed the counters of an earlier module,
 /// whether a recording has stopped, and whether the archive reports a recording as corrupt.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
-/// How long to wait until the archive reports a recording as corrupt. The module waits for this
-/// report if the archive does not list the log's recording, or if a snapshot cannot be read.
+/// How long to wait until the archive reports a snapshot as corrupt that cannot be read, and until
+/// it lists the holes of a recording.
 const CORRUPTION_REPORT_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// State that all stages of the start need.

@@ -73,6 +73,8 @@ pub(crate) struct Facts {
     pub(crate) is_outvoted: bool,
     /// Whether this member needs a snapshot, and copies or installs it.
     pub(crate) is_joining: bool,
+    /// The position that a snapshot of another member must reach to get this one past a hole.
+    pub(crate) wanted_snapshot: Option<Position>,
     /// While this member joins from a snapshot: the status to send in place of the usual one.
     pub(crate) joiner_status: Option<Status>,
     /// The message with which the member ends if its archive or storage is lost.

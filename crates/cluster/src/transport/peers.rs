@@ -179,7 +179,7 @@ impl Peers {
             inbox: Inbox::default(),
             encode_error: None,
             // Every message without an introduction fits. The buffer grows for a long introduction.
-            buffer: vec![0; 2048],
+            buffer: vec![0; 8192],
         }
     }
 
@@ -260,7 +260,8 @@ impl Peers {
                 let from = routes[index].sender(bytes, proofs.cluster_id());
                 let is_accepted = from.is_some_and(|id| links.contains_key(&id))
                     && proofs.accept_from(from, bytes, session_id, report)
-                    && machines.accepts(session_id);
+                    && machines.accepts(session_id)
+                    && (!routes[index].needs_claim || identities.shares_history(session_id));
                 // A claim decides about the very next message, so it does not wait.
                 return match IdentityReport::decode(bytes) {
                     _ if !is_accepted => {}

@@ -90,6 +90,19 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
     status.is_ready = status.problem.is_none();
 }
 
+impl ConsensusStatus {
+    /// Describes the holes in the member's log and snapshots; `None` if there are none.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        let outlook = match self.lost_hole_count {
+            0 => "which it fills from the other members".to_string(),
+            lost => format!("of which no member can fill {lost} (docs/operating/repair.md)"),
+        };
+        let holes = self.hole_count;
+        (holes > 0).then(|| format!("its log or snapshots have holes: {holes}, {outlook}"))
+    }
+}
+
 fn is_in_state(consensus: &ConsensusStatus, state: ModuleState) -> bool {
     consensus.module_state == state_name(state as i64)
 }
@@ -259,6 +272,10 @@ fn why_not_in_service(consensus: &ConsensusStatus) -> Option<String> {
         return Some(format!(
             "the member is copying a snapshot from member {source}: {copied} of {total} bytes"
         ));
+    }
+    let may_wait = is_in_state(ModuleState::Init) || consensus.phase != Phase::InService;
+    if let Some(damage) = consensus.damage().filter(|_| may_wait) {
+        return Some(format!("the member is not in service, and {damage}"));
     }
     let text = match consensus.phase {
         _ if is_in_state(ModuleState::Init) => {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cluster::counters::{Gauge, RECOVERY_TYPE, SESSION_TYPE};
 use cluster::retention::counters::SnapshotCounter;
-use cluster::{fingerprints, statistics, transfer};
+use cluster::{fingerprints, repair, statistics, transfer};
 use consensus::ElectionState;
 use memory::counters::CounterRecord;
 use runtime::Now;
@@ -166,6 +166,8 @@ impl<'a> MemberCounters<'a> {
             fingerprint_wait: count(fingerprints::WAIT.type_id),
             clock_fault: count(cluster::clocks::FAULT.type_id),
             clock_error_ms: count(cluster::clocks::ERROR.type_id) / 1_000_000,
+            hole_count: count(repair::HOLES.type_id),
+            lost_hole_count: count(repair::LOST.type_id),
             join: self.join(),
             error_count: value(Gauge::Errors),
             services: self.services(commit_position),

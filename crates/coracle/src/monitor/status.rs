@@ -268,6 +268,12 @@ pub struct ConsensusStatus {
     /// By how much the wall clock of this member is then ahead, or behind if negative.
     #[serde(default)]
     pub clock_error_ms: i64,
+    /// Number of damaged ranges in this member's log and snapshots that are not repaired yet.
+    #[serde(default)]
+    pub hole_count: i64,
+    /// Number of those that no other member can fill.
+    #[serde(default)]
+    pub lost_hole_count: i64,
     /// The last attempt to join the cluster from another member's snapshot; `None` if there was no
     /// attempt since the member started.
     pub join: Option<Join>,

@@ -9,6 +9,7 @@ use coracle_wire::cluster::files::FileMessage;
 use coracle_wire::cluster::fingerprint::FingerprintMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
+use coracle_wire::cluster::repair::RepairMessage;
 use coracle_wire::cluster::rules::{ReleaseMessage, RulesMessage};
 use coracle_wire::cluster::state_hash::StateHashMessage;
 
@@ -43,6 +44,11 @@ fn a_progress_report_is_decoded_to_its_fields() {
 fn an_identity_report_is_decoded_to_its_fields() {
     let file = include_str!("data/identity.txt");
     assert_fields(file, |bytes| format!("{:?}", MemberIdentity::decode(bytes)));
+}
+
+#[test]
+fn the_messages_of_a_repair_are_decoded_to_their_fields() {
+    assert_fields(include_str!("data/pieces.txt"), |it| format!("{:?}", RepairMessage::decode(it)));
 }
 
 #[test]

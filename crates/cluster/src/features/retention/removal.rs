@@ -205,7 +205,7 @@ impl Removal {
         now: Nanos,
     ) -> Result<Option<Event>, PersistError> {
         let recording_log = persister.recording_log();
-        let mut old = recording_log.snapshots();
+        let mut old: Vec<_> = recording_log.valid_snapshots().collect();
         old.retain(|entry| limits.covers(entry) && !limits.needed.contains(&entry.position));
         if !old.is_empty() {
             let mut ids = old.iter().map(|entry| entry.recording_id);

@@ -5,6 +5,7 @@
 //! Once the snapshot is fetched, the module and its services start again: see
 //! `launch/restarting.rs`.
 
+use archive_client::Recording;
 use consensus::storage::{LeaderLog, Replication, ReplicationVerdict};
 use consensus::{ArchiveAction, ElectionState, ModuleState, NewLeadershipTerm, PeerMessage};
 use runtime::{Halt, Nanos, Now, Ports, Work};
@@ -12,7 +13,9 @@ use wire::cluster::snapshot_join::{JoinPhase, LaterSnapshotMessage};
 use wire::position::Position;
 
 use super::later::LaterSnapshot;
-use super::{Fetch, FetchResult, JoinContext, JoinError, JoinFailed, JournalFile, Need, Progress};
+use super::{
+    Fetch, FetchResult, Guide, JoinContext, JoinError, JoinFailed, JournalFile, Need, Progress,
+};
 use crate::features::{Feature, Member, Rows};
 use crate::log::archive::LogArchive;
 use crate::member::injected_bugs::storage_rules;
@@ -116,8 +119,8 @@ impl Join {
             && member.core.status().halted().is_none()
     }
 
-    fn begin_fetch_if_stalled(&mut self, member: &Member, now: Now) {
-        let Member { core, log, .. } = member;
+    fn begin_fetch_if_stalled(&mut self, member: &mut Member, now: Now) {
+        let Member { core, log, facts, .. } = member;
         if self.decide_replication(log, core.status().log_position(), now)
             == ReplicationVerdict::Restart
         {
@@ -136,9 +139,16 @@ impl Join {
         if now.mono < self.next_fetch || !awaits_check && now.mono < since + STALL_TIME {
             return;
         }
-        let leader = self.leader.take_if(|leader| leader.log_position > end);
-        self.fetch = leader
-            .map(|leader| Fetch::new(leader, Need::IfPurged(Some(end)), self.failed_attempts));
+        let wanted = facts.wanted_snapshot;
+        let leader = self.leader.take_if(|leader| leader.log_position > end || wanted.is_some());
+        let guide = leader.map(Guide::Leader).or_else(|| {
+            let own =
+                log.archive_and_recording().1.filter(|_| wanted.is_some_and(|it| it <= end))?;
+            let own = Recording { stop_position: Some(end), ..own.clone() };
+            Some(Guide::OwnLog(Box::new(own), core.status().terms().records().to_vec()))
+        });
+        let need = wanted.map_or(Need::IfPurged(Some(end)), Need::Covering);
+        self.fetch = guide.map(|guide| Fetch::new(guide, need, self.failed_attempts));
     }
 
     fn receive_from_services(&mut self, member: &mut Member, now: Now) {

@@ -43,11 +43,22 @@ pub(crate) enum Need {
     IfPurged(Option<Position>),
     /// In any case, after this position, and only one that the service has loaded on trial.
     After(Position),
+    /// In any case, at this position or later: a hole in the log ends there.
+    Covering(Position),
+}
+
+/// What shows that a snapshot belongs to the cluster's log, and has the terms up to it.
+pub(crate) enum Guide {
+    /// The last `NewLeadershipTerm` message of the leader.
+    Leader(NewLeadershipTerm),
+    /// This member's stopped log, and its terms. It needs no leader, but serves only for snapshots
+    /// that were taken within it.
+    OwnLog(Box<Recording>, Vec<TermRecord>),
 }
 
 /// One attempt to fetch a snapshot. It writes the journal when the copy begins and when it ends.
 pub(crate) struct Fetch {
-    leader: NewLeadershipTerm,
+    guide: Guide,
     need: Need,
     failed_attempts: usize,
     step: Step,
@@ -119,14 +130,19 @@ enum Step {
 }
 
 impl Fetch {
-    /// `leader` is the last `NewLeadershipTerm` message of the leader.
-    pub(crate) const fn new(leader: NewLeadershipTerm, need: Need, failed_attempts: usize) -> Self {
-        let (newest_term, doubt) = (leader.leadership_term_id, Doubt::None);
-        Self { leader, need, failed_attempts, step: Step::Begin, newest_term, doubt }
+    pub(crate) const fn new(guide: Guide, need: Need, failed_attempts: usize) -> Self {
+        let newest_term = match &guide {
+            Guide::Leader(leader) => leader.leadership_term_id,
+            Guide::OwnLog(..) => LeadershipTermId::NONE,
+        };
+        Self { guide, need, failed_attempts, step: Step::Begin, newest_term, doubt: Doubt::None }
     }
 
-    pub(crate) const fn leader(&self) -> MemberId {
-        self.leader.leader_member_id
+    pub(crate) const fn leader(&self) -> Option<MemberId> {
+        match &self.guide {
+            Guide::Leader(leader) => Some(leader.leader_member_id),
+            Guide::OwnLog(..) => None,
+        }
     }
 
     /// Whether the fetch has found that this member wants a snapshot.
@@ -159,7 +175,7 @@ impl Fetch {
     /// Makes the fetch fail with [`JoinError::LeaderGone`] unless it advances soon. A copy from a
     /// member that still runs goes on.
     pub(crate) const fn doubt_leader(&mut self) {
-        if matches!(self.doubt, Doubt::None) {
+        if matches!(self.doubt, Doubt::None) && self.leader().is_some() {
             self.doubt = Doubt::Raised;
         }
     }
@@ -194,7 +210,8 @@ impl Fetch {
         now: Now,
     ) -> Option<FetchResult> {
         let is_in_vain = self.has_waited_in_vain(context.progress.bytes_copied, now.mono);
-        let given_up = || FetchResult::Failed(JoinError::LeaderGone(self.leader.leader_member_id));
+        let leader = self.leader().unwrap_or(MemberId(-1));
+        let given_up = || FetchResult::Failed(JoinError::LeaderGone(leader));
         let next = match std::mem::replace(&mut self.step, Step::Begin) {
             Step::Copy(copying) if is_in_vain && copying.copy.needs_source() => {
                 copying.abort(given_up())
@@ -207,9 +224,7 @@ impl Fetch {
             {
                 Step::Finished(given_up())
             }
-            Step::Copy(copying) => {
-                copying.advance(matches!(self.need, Need::After(_)), context, now)
-            }
+            Step::Copy(copying) => copying.advance(self.need, context, now),
             Step::Try(trial) => trial.advance(context, now),
             Step::Clean(cleaning) => cleaning.advance(context, ids_in_use, now),
             Step::Sync(mut syncing) => match (syncing.0.poll(), &syncing.1) {
@@ -244,22 +259,23 @@ impl Fetch {
         context: &mut JoinContext<'_>,
         now: Now,
     ) -> Result<Step, JoinError> {
-        let leader = self.leader.leader_member_id;
-        match &mut step {
-            Step::Begin => {
-                let ids = [self.leader.leader_recording_id];
-                let descriptions = Descriptions::request(context, leader, ids, now)?;
-                return Ok(Step::CheckLog(Box::new(descriptions)));
+        match (&mut step, &self.guide) {
+            (Step::Begin, Guide::Leader(leader)) => {
+                let (id, ids) = (leader.leader_member_id, [leader.leader_recording_id]);
+                return Ok(Step::CheckLog(Box::new(Descriptions::request(context, id, ids, now)?)));
             }
-            Step::CheckLog(descriptions) => {
+            (Step::Begin, Guide::OwnLog(log, _)) => {
+                return Ok(self.on_log((**log).clone(), context));
+            }
+            (Step::CheckLog(descriptions), _) => {
                 if let Some(log) = descriptions.poll(now)?.and_then(|mut all| all.pop()) {
-                    return Ok(self.on_leader_log(log, context));
+                    return Ok(self.on_log(log, context));
                 }
             }
-            Step::FindSnapshot(searching) => {
+            (Step::FindSnapshot(searching), guide) => {
                 if let Some((source, set)) = searching.1.poll(context, now)? {
                     (context.progress.source, context.progress.position) = (source, set.position);
-                    let collector = TermCollector::new(&self.leader, &set, now);
+                    let collector = TermCollector::new(guide, &set, now);
                     let chosen =
                         ChosenSnapshot { source, set, log: searching.0.clone(), terms: Vec::new() };
                     return Ok(Step::CollectTerms(Box::new((chosen, collector))));
@@ -270,8 +286,8 @@ impl Fetch {
         Ok(step)
     }
 
-    /// Decides from the description of the leader's log whether this member needs a snapshot.
-    fn on_leader_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
+    /// Decides from the description of the guide's log whether this member needs a snapshot.
+    fn on_log(&self, log: Recording, context: &mut JoinContext<'_>) -> Step {
         let has_all = |end| LeaderLog::judge(log.start_position, end) == LeaderLog::Sufficient;
         // A snapshot at position 0 comes before all entries of the log, and has no leadership term.
         // So the search accepts only later snapshots.
@@ -279,11 +295,14 @@ impl Fetch {
             Need::IfPurged(end) if has_all(end) => return Step::Finished(FetchResult::Unnecessary),
             Need::IfPurged(_) => Position(0),
             Need::After(position) => position,
+            Need::Covering(position) => Position(position.0 - 1),
         };
         let position_min = log.start_position.max(Position(after.0.saturating_add(1)));
-        let leader = self.leader.leader_member_id;
+        let leader = self.leader();
+        let position_max = log.stop_position.filter(|_| leader.is_none());
+        let positions = position_min..=position_max.unwrap_or(Position(i64::MAX));
         context.progress.begin();
-        let search = SnapshotSearch::begin(context, leader, position_min, self.failed_attempts);
+        let search = SnapshotSearch::begin(context, leader, positions, self.failed_attempts);
         Step::FindSnapshot(Box::new((log, search)))
     }
 }
@@ -329,12 +348,7 @@ fn prepare_copy(step: Step, context: &mut JoinContext<'_>, now: Now) -> Result<S
 }
 
 impl Copying {
-    fn advance(
-        mut self: Box<Self>,
-        is_tried: bool,
-        context: &mut JoinContext<'_>,
-        now: Now,
-    ) -> Step {
+    fn advance(mut self: Box<Self>, need: Need, context: &mut JoinContext<'_>, now: Now) -> Step {
         let (log, snapshots) = match self.poll(context, now) {
             Ok(None) => return Step::Copy(self),
             Ok(Some(copies)) => copies,
@@ -343,10 +357,11 @@ impl Copying {
         let progress = &mut *context.progress;
         progress.bytes_copied = progress.bytes_total;
         let (terms, source) = (std::mem::take(&mut self.terms), progress.source);
-        let fetched = FetchedSnapshot { source, log, terms, snapshots, is_tried };
-        match is_tried {
-            true => Step::Try(Box::new(Trial { copying: self, fetched, result: None })),
-            false => self.complete(fetched, context),
+        let is_log_unusable = !matches!(need, Need::IfPurged(_));
+        let fetched = FetchedSnapshot { source, log, terms, snapshots, is_log_unusable };
+        match need {
+            Need::After(_) => Step::Try(Box::new(Trial { copying: self, fetched, result: None })),
+            _ => self.complete(fetched, context),
         }
     }
 

@@ -54,7 +54,7 @@ pub(crate) fn install(
     };
     let (stored, _) = directory.recovery(settings.consensus.service_count, None);
     let install =
-        if fetched.is_tried { StoredLog::install_over_unusable } else { StoredLog::install };
+        if fetched.is_log_unusable { StoredLog::install_over_unusable } else { StoredLog::install };
     let steps = install(&stored_log(&stored, log), (term, position), storage_rules());
     let is_installed = directory.recording_id() == Some(fetched.log);
     if is_installed || steps.is_empty() {

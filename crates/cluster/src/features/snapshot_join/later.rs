@@ -17,7 +17,7 @@ use wire::cluster::snapshot_join::{
 use wire::message::Message;
 use wire::position::Position;
 
-use super::{Fetch, FetchResult, JoinContext, JoinError, LeaderSearch, Need};
+use super::{Fetch, FetchResult, Guide, JoinContext, JoinError, LeaderSearch, Need};
 
 /// How long the member waits for another member that leads.
 const LEADER_TIMEOUT: Nanos = Nanos::from_secs(10);
@@ -96,7 +96,11 @@ impl LaterSnapshot {
                 Some(None) => State::GivenUp("no other member leads".to_string()),
                 Some(Some(leader)) => {
                     let need = Need::After(self.after);
-                    State::Fetching(Box::new(Fetch::new(leader, need, self.failures)))
+                    State::Fetching(Box::new(Fetch::new(
+                        Guide::Leader(leader),
+                        need,
+                        self.failures,
+                    )))
                 }
             },
             State::Fetching(fetch) => match fetch.poll(context, ids_in_use, now) {

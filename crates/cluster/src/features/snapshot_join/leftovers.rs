@@ -4,11 +4,10 @@
 
 use archive_client::{ArchiveClient, Deletion, Recording, Request, RequestError};
 use runtime::Now;
-use wire::uri::{ChannelUri, key};
 
-use super::log_seed;
 use crate::files::join_journal::{Journal, Signature};
 use crate::log::archive::environment::EVENT_TIMEOUT;
+use crate::log::seed;
 use crate::options::config::Settings;
 
 /// Number of descriptions that one request asks for.
@@ -23,15 +22,10 @@ pub(crate) fn leftovers(
     ids_in_use: &[i64],
     settings: &Settings,
 ) -> Vec<i64> {
-    let alias = log_seed::alias(settings.cluster_id);
-    let is_new_log = |recording: &Recording| {
-        let channel = ChannelUri::parse(&recording.original_channel);
-        channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(&alias))
-    };
     let belongs_to_join = |recording: &&Recording| {
         journal.replaced.contains(&recording.id)
             || journal.copies.contains(&Signature::of(recording))
-            || is_new_log(recording)
+            || seed::is_seeded(recording, settings.cluster_id)
     };
     let ids = all.iter().filter(belongs_to_join).map(|recording| recording.id);
     ids.filter(|id| !ids_in_use.contains(id)).collect()

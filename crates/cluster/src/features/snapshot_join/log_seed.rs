@@ -15,14 +15,10 @@ use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, Media, key};
 
 use super::JoinError;
+use crate::log::seed::alias;
 
 /// Length in bytes of a frame without payload.
 const PADDING_LENGTH: i64 = 32;
-
-/// The alias in the channel of the recording. It identifies the recording after a crash.
-pub(super) fn alias(cluster_id: i32) -> String {
-    format!("log-from-snapshot-{cluster_id}")
-}
 
 /// A log recording that is being created.
 pub(super) struct NewLogRecording {

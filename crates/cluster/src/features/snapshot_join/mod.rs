@@ -1,6 +1,8 @@
 //! Joins the cluster from a snapshot of another member, if this member's log ends before the
 //! leader's log begins (docs/operating/membership.md). A typed service also joins in this way if
-//! the member has no log, or if the program lacks the rules of the log (`later.rs`).
+//! the member has no log, or if the program lacks the rules of the log (`later.rs`). So does a
+//! member whose snapshots are damaged, or whose log has a hole that no piece fills. It needs no
+//! leader if the snapshot was taken within its own log.
 //!
 //! ```text
 //! fetch:    ask the leader's archive where the log begins
@@ -37,7 +39,7 @@ use consensus::{Introduction, LeadershipTermId, MemberId};
 use wire::position::{Position, StreamId};
 
 pub(super) use feature::Join;
-pub(crate) use fetch::{Fetch, FetchResult, Need};
+pub(crate) use fetch::{Fetch, FetchResult, Guide, Need};
 pub(crate) use install::{install, usable_log_end};
 pub(crate) use leftovers::{Deletions, Listing, leftovers};
 pub(crate) use progress::Progress;
@@ -86,8 +88,7 @@ pub(crate) enum JoinError {
     #[error("the archive of member {} has no complete recording {recording_id}", member.0)]
     NoRecording { member: MemberId, recording_id: i64 },
     #[error(
-        "no member has offered a complete snapshot at or after position {}, where the leader's log \
-         begins: {reasons}",
+        "no member has offered a complete snapshot at or after position {}: {reasons}",
         log_start.0
     )]
     NoSnapshot { log_start: Position, reasons: String },
@@ -96,7 +97,7 @@ pub(crate) enum JoinError {
     #[error("the leader has not sent its leadership terms in time")]
     NoTerms,
     #[error(
-        "the leader's log does not contain position {} in term {}, where the snapshot was taken",
+        "the log does not contain position {} in term {}, where the snapshot was taken",
         position.0,
         term.0
     )]

@@ -1,6 +1,7 @@
 //! Asks other members about their recordings.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording, Request};
 use client::{FragmentAssembler, Pending, Subscription};
@@ -75,8 +76,8 @@ impl Descriptions {
 /// Asks one member after the other for its newest snapshot, until one has a snapshot from which the
 /// leader's log continues.
 pub(super) struct SnapshotSearch {
-    /// Where the leader's log begins.
-    log_start: Position,
+    /// The positions at which a snapshot is of use.
+    positions: RangeInclusive<Position>,
     channel: ChannelUri,
     subscribing: Pending<Subscription>,
     replies: Option<Subscription>,
@@ -94,20 +95,20 @@ impl SnapshotSearch {
     /// later, because the snapshot of the member that was asked first may be unreadable.
     pub(super) fn begin(
         context: &JoinContext<'_>,
-        leader: MemberId,
-        log_start: Position,
+        leader: Option<MemberId>,
+        positions: RangeInclusive<Position>,
         failed_attempts: usize,
     ) -> Self {
         let settings = context.settings;
         let ids = settings.members.iter().map(|member| member.id);
-        let followers = ids.filter(|&id| id != settings.own.id && id != leader);
-        let mut candidates: VecDeque<_> = [leader].into_iter().chain(followers).collect();
-        candidates.rotate_left(failed_attempts % candidates.len());
+        let followers = ids.filter(|&id| id != settings.own.id && Some(id) != leader);
+        let mut candidates: VecDeque<_> = leader.into_iter().chain(followers).collect();
+        candidates.rotate_left(failed_attempts % candidates.len().max(1));
         let channel = channels::consensus_subscription(&settings.peers, &settings.own);
         let channel = channel.with(key::ALIAS, QUERY_ALIAS);
         let subscribing = context.handle.add_subscription(&channel.to_string(), stream(context));
         Self {
-            log_start,
+            positions,
             channel,
             subscribing,
             replies: None,
@@ -142,7 +143,12 @@ impl SnapshotSearch {
                 let entries: Vec<SnapshotEntry> =
                     reply.snapshots.iter().map(|snapshot| snapshot.entry).collect();
                 match newest_snapshot(&entries, context.settings.consensus.service_count) {
-                    Some(set) if set.position >= self.log_start => return Ok(Some((member, set))),
+                    Some(set) if self.positions.contains(&set.position) => {
+                        return Ok(Some((member, set)));
+                    }
+                    Some(set) if set.position > *self.positions.end() => {
+                        format!("the snapshot of member {} lies beyond this log", member.0)
+                    }
                     Some(_) => format!("the snapshot of member {} is too old", member.0),
                     None => format!("member {} has no snapshot with all services", member.0),
                 }
@@ -155,13 +161,13 @@ impl SnapshotSearch {
 
     fn ask_next(&mut self, context: &JoinContext<'_>, now: Now) -> Result<(), JoinError> {
         let Some(member) = self.candidates.pop_front() else {
-            let (log_start, reasons) = (self.log_start, self.reasons.join("; "));
+            let (log_start, reasons) = (*self.positions.start(), self.reasons.join("; "));
             return Err(JoinError::NoSnapshot { log_start, reasons });
         };
         let (endpoint, secret) = (&context.member(member)?.consensus, &context.archive.secret);
         let (replies, deadline) = ((&self.channel, stream(context)), now.mono + RESPONSE_TIMEOUT);
-        let query =
-            Query::with_reply_channel(replies, endpoint, secret.bytes(), context.handle, deadline)?;
+        let wanted = (endpoint.as_str(), *self.positions.end());
+        let query = Query::up_to(replies, wanted, secret.bytes(), context.handle, deadline)?;
         self.query = Some((member, query));
         Ok(())
     }

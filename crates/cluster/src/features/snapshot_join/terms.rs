@@ -13,7 +13,7 @@ use consensus::{
 use runtime::{Nanos, Now};
 use wire::position::Position;
 
-use super::{JoinContext, JoinError};
+use super::{Guide, JoinContext, JoinError};
 
 /// A question that has no answer is repeated after this time.
 pub(super) const QUESTION_INTERVAL: Nanos = Nanos::from_millis(20);
@@ -40,8 +40,8 @@ pub(super) fn ask_for_next_term(
 
 /// Collects the term records of one leader, from the first term to that of a snapshot.
 pub(super) struct TermCollector {
-    /// The leader, and its term.
-    leader: (MemberId, LeadershipTermId),
+    /// The leader, and its term. `None` if the records are those of this member's log.
+    leader: Option<(MemberId, LeadershipTermId)>,
     /// Term and position of the snapshot.
     snapshot: (LeadershipTermId, Position),
     records: Vec<TermRecord>,
@@ -52,15 +52,21 @@ pub(super) struct TermCollector {
 }
 
 impl TermCollector {
-    pub(super) fn new(leader: &NewLeadershipTerm, set: &SnapshotSet, now: Now) -> Self {
-        Self {
-            leader: (leader.leader_member_id, leader.leadership_term_id),
-            snapshot: (set.term, set.position),
-            records: Vec::new(),
-            end: Position(0),
-            next_question: now.mono,
-            deadline: now.mono + ANSWER_TIMEOUT,
-        }
+    pub(super) fn new(guide: &Guide, set: &SnapshotSet, now: Now) -> Self {
+        let (leader, records, end) = match guide {
+            Guide::Leader(it) => {
+                (Some((it.leader_member_id, it.leadership_term_id)), Vec::new(), Position(0))
+            }
+            Guide::OwnLog(log, terms) => {
+                let (mut records, later): (Vec<_>, Vec<_>) =
+                    terms.iter().copied().partition(|record| record.term <= set.term);
+                records.sort_by_key(|record| record.term);
+                let end = later.iter().map(|record| record.base).chain(log.stop_position).min();
+                (None, records, end.unwrap_or_default())
+            }
+        };
+        let (next_question, deadline) = (now.mono, now.mono + ANSWER_TIMEOUT);
+        Self { leader, snapshot: (set.term, set.position), records, end, next_question, deadline }
     }
 
     fn last(&self) -> LeadershipTermId {
@@ -70,13 +76,13 @@ impl TermCollector {
     /// Whether there is nothing more to ask: the records have reached the term of the snapshot, or
     /// that of the leader.
     fn is_over(&self) -> bool {
-        self.last() >= self.snapshot.0.min(self.leader.1)
+        self.leader.is_none_or(|(_, term)| self.last() >= self.snapshot.0.min(term))
     }
 
     /// Stores an answer. Ignores messages of other leaders, answers to earlier questions, and terms
     /// that contradict the records so far.
     pub(super) fn on_answer(&mut self, answer: &NewLeadershipTerm, now: Now) {
-        let is_expected = (answer.leader_member_id, answer.leadership_term_id) == self.leader
+        let is_expected = Some((answer.leader_member_id, answer.leadership_term_id)) == self.leader
             && answer.log_leadership_term_id == self.last()
             && !self.is_over();
         let next = answer.next_leadership_term_id.zip(answer.next_term_base_log_position);
@@ -96,15 +102,15 @@ impl TermCollector {
         context: &mut JoinContext<'_>,
         now: Now,
     ) -> Result<Option<Vec<TermRecord>>, JoinError> {
-        if self.is_over() {
+        let Some((leader, _)) = self.leader.filter(|_| !self.is_over()) else {
             return self.finish().map(Some);
-        }
+        };
         if now.mono >= self.deadline {
             return Err(JoinError::NoTerms);
         }
         if now.mono >= self.next_question {
             self.next_question = now.mono + QUESTION_INTERVAL;
-            ask_for_next_term(context, self.leader.0, self.last());
+            ask_for_next_term(context, leader, self.last());
         }
         Ok(None)
     }
@@ -151,7 +157,8 @@ mod tests {
     fn terms_after(answers: &[NewLeadershipTerm]) -> Option<Vec<(i64, i64)>> {
         let (term, position, module) = (LeadershipTermId(3), Position(640), RecordingId(1));
         let set = SnapshotSet { term, position, timestamp: 0, module, services: Vec::new() };
-        let mut collector = TermCollector::new(&answer(-1, (0, 0, 0)), &set, Now::default());
+        let mut collector =
+            TermCollector::new(&Guide::Leader(answer(-1, (0, 0, 0))), &set, Now::default());
         answers.iter().for_each(|answer| collector.on_answer(answer, Now::default()));
         assert!(collector.is_over());
         let records = collector.finish().ok()?;

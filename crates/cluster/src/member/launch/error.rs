@@ -55,11 +55,6 @@ pub(super) enum StartError {
     NoRecording(i64),
     #[error("cannot start from a snapshot: {0}")]
     Snapshot(#[from] SnapshotLoadError),
-    #[error(
-        "recording {recording_id}, the log, is corrupt at {position}, and there is no quorum to \
-         recover it from: see docs/operating/repair.md"
-    )]
-    Corrupt { recording_id: i64, position: i64 },
     #[error("no snapshot can be used, and the log has nothing before position {0}")]
     NoSnapshot(i64),
     #[error(

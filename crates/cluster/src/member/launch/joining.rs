@@ -3,12 +3,16 @@
 
 use archive_client::{ArchiveClient, NoCredentials};
 use client::{AddError, Client, ClientError, Connecting, Handle, Pending, Subscription};
+use consensus::PeerMessage;
 use runtime::{Nanos, Now, Work};
 
 use super::error::StartError;
 use super::replacing::Replacing;
 use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::features::Features;
+use crate::features::repair::{Parts, Repair};
+use crate::files::directory::Directory;
+use crate::member::Errors;
 use crate::member::counters::{self, Gauge, Gauges, Labels};
 use crate::options::config::{ChannelsConfig, Settings};
 use crate::transport::peers::{self, Peers};
@@ -52,6 +56,7 @@ pub(super) struct Resources {
     pub(super) services: Services,
     pub(super) peers: Peers,
     pub(super) gauges: Gauges,
+    pub(super) repair: Repair,
 }
 
 impl ConsensusModule {
@@ -118,7 +123,8 @@ impl ConsensusModule {
             (claim.state, claim.term) = (startup.identity.state(), None);
         });
         startup.replacements.update_peers(&mut peers, &startup.settings, channels);
-        let resources = Resources { client, startup, services, peers, gauges };
+        let repair = Repair::new(&handle, &startup.settings);
+        let resources = Resources { client, startup, services, peers, gauges, repair };
         if !resources.startup.replacements.is_requesting() {
             return self.begin_archive(resources, now);
         }
@@ -212,7 +218,33 @@ impl Resources {
         let work = self.client.do_work(now)?;
         let StartupContext { progress, settings, .. } = &mut self.startup;
         progress.send_status(settings.own.id, &mut self.peers, now.mono);
-        Ok(work.due(self.startup.directory.mark_file.beat(now)))
+        let Directory { findings, mark_file, .. } = &mut self.startup.directory;
+        // A start that waits for other members has to say why.
+        Errors(std::mem::take(findings)).record(mark_file, &mut self.gauges, now);
+        Ok(work.due(mark_file.beat(now)))
+    }
+
+    /// Passes the messages of other members that are for the core to `on_message`. Those about
+    /// repairs wait for [`Self::step_repair`]. Returns the number of fragments read.
+    pub(super) fn receive(&mut self, on_message: impl FnMut(PeerMessage), now: Now) -> usize {
+        let findings = &mut self.startup.directory.findings;
+        self.peers.advance(now, |error| findings.push(error.to_string()));
+        self.client.poll_events(drop);
+        self.peers.receive(on_message, |error| findings.push(error.to_string()))
+    }
+
+    /// Repairs this member's snapshots and those of the others, and hides the damaged ones.
+    pub(super) fn step_repair(&mut self, archive: &mut ArchiveClient, now: Now) -> Work {
+        let Self { client, startup, peers, repair, .. } = self;
+        let Directory { recording_log, findings: errors, .. } = &mut startup.directory;
+        let (handle, settings) = (&client.handle(), &startup.settings);
+        let (inbox, core, log) = (std::mem::take(&mut peers.inbox), None, None);
+        let parts =
+            &mut Parts { handle, settings, peers, archive, recording_log, core, log, errors };
+        inbox.iter().for_each(|(_, bytes)| repair.on_message(parts, bytes, now));
+        let work = repair.step(parts, true, now);
+        recording_log.set_damaged(repair.damaged());
+        work
     }
 }
 

@@ -6,8 +6,8 @@
 //! corruption. Otherwise a service whose snapshot is corrupt would fail, and fail again after each
 //! restart.
 //!
-//! If a snapshot is missing or corrupt, its set becomes invalid. The member then uses an older set,
-//! and replays more of the log.
+//! A corrupt snapshot is repaired from the other members. If that takes long, or if a snapshot is
+//! missing, the member uses an older set, and replays more of the log.
 
 use std::collections::VecDeque;
 
@@ -18,10 +18,12 @@ use runtime::{Nanos, Now, Work};
 use super::error::StartError;
 use super::joining::Resources;
 use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage};
-use crate::features::corruption;
 use crate::files::directory::LogRecording;
 use crate::snapshots::module_state::Provenance;
 use crate::snapshots::recording::{SnapshotLoad, SnapshotLoadError};
+
+/// How long the start waits for the next piece of a snapshot, before it uses an older one.
+const PIECE_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// Checks the snapshots of a set, and loads the module's snapshot into the core.
 pub(super) struct Loading {
@@ -34,9 +36,15 @@ pub(super) struct Loading {
     unchecked: VecDeque<RecordingId>,
     /// The snapshot that is being checked or loaded.
     load: SnapshotLoad,
-    /// Set if the snapshot of `load` could not be read: the error, and the deadline for the
-    /// archive's report that the snapshot is corrupt.
-    failed_load: Option<(SnapshotLoadError, Nanos)>,
+    /// Set if the snapshot of `load` could not be read.
+    failed_load: Option<FailedLoad>,
+}
+
+enum FailedLoad {
+    /// The error, and the deadline for the archive's report that the snapshot is corrupt.
+    Unexplained(SnapshotLoadError, Nanos),
+    /// The archive has reported it at this time.
+    Corrupt(Nanos),
 }
 
 impl ConsensusModule {
@@ -58,7 +66,7 @@ impl ConsensusModule {
         // The replay begins at the position of the snapshot, or at 0 if there is none. The log
         // recording must not begin later.
         if set.as_ref().map_or(0, |set| set.position.0) < log_start {
-            if self.may_fetch(&resources) {
+            if self.may_fetch(&resources, true) {
                 return self.begin_snapshot_join(resources, archive, recording, now);
             }
             return Err(StartError::NoSnapshot(log_start));
@@ -108,7 +116,7 @@ impl ConsensusModule {
     pub(super) fn load(&mut self, mut loading: Box<Loading>, now: Now) -> Result<Work, StartError> {
         let mut work = loading.resources.step(now)?.and(loading.archive.poll(now)?);
         if loading.failed_load.is_some() {
-            return self.await_corruption_report(loading, work, now);
+            return self.await_repair(loading, work, now);
         }
         let Loading { archive, core, load, set, .. } = &mut *loading;
         match load.poll(archive, now, |item| core.restore(item)) {
@@ -126,38 +134,49 @@ impl ConsensusModule {
             Err(error) if error.allows_older_snapshot() => {
                 return self.fall_back(loading, &format!("{error}: not used"), now);
             }
-            Err(error) => loading.failed_load = Some((error, now.mono + CORRUPTION_REPORT_TIMEOUT)),
+            Err(error) => {
+                let deadline = now.mono + CORRUPTION_REPORT_TIMEOUT;
+                loading.failed_load = Some(FailedLoad::Unexplained(error, deadline));
+            }
         }
         self.stage = Stage::Loading(loading);
         Ok(work.due(now.mono + POLL_INTERVAL))
     }
 
-    /// Called while a snapshot cannot be read. Uses an older set if the archive reports the
-    /// snapshot as corrupt. Fails with the error of the read if no such report arrives in time.
-    fn await_corruption_report(
+    /// Called while a snapshot cannot be read. If it is corrupt, begins again once it is repaired,
+    /// or no more pieces come. Otherwise fails with the error of the read.
+    fn await_repair(
         &mut self,
         mut loading: Box<Loading>,
         work: Work,
         now: Now,
     ) -> Result<Work, StartError> {
-        let id = loading.load.recording_id();
-        if let Some(corruption) =
-            corruption::find(&loading.resources.client.handle(), &loading.archive, id)
-        {
-            let text =
-                format!("snapshot {} is corrupt at {} and is not used", id.0, corruption.position);
-            return self.fall_back(loading, &text, now);
-        }
-        match loading.failed_load.take() {
-            Some((error, until)) if now.mono < until => loading.failed_load = Some((error, until)),
-            Some((error, _)) => return Err(error.into()),
-            None => {}
+        let Loading { resources, archive, load, failed_load, .. } = &mut *loading;
+        let received = Work::done(resources.receive(drop, now));
+        let work = work.and(received).and(resources.step_repair(archive, now));
+        let is_corrupt = resources.repair.damaged().any(|id| id == load.recording_id());
+        let is_alone = resources.startup.settings.members.len() == 1;
+        *failed_load = match failed_load.take() {
+            Some(FailedLoad::Unexplained(..)) if is_corrupt => Some(FailedLoad::Corrupt(now.mono)),
+            Some(FailedLoad::Unexplained(error, until)) if now.mono >= until => {
+                return Err(error.into());
+            }
+            Some(FailedLoad::Corrupt(since)) => {
+                let deadline = since.max(resources.repair.last_progress()) + PIECE_TIMEOUT;
+                (is_corrupt && !is_alone && now.mono < deadline)
+                    .then_some(FailedLoad::Corrupt(since))
+            }
+            unchanged => unchanged,
+        };
+        if failed_load.is_none() {
+            let Loading { resources, archive, recording, .. } = *loading;
+            return self.start(resources, archive, recording, now);
         }
         self.stage = Stage::Loading(loading);
         Ok(work.due(now.mono + POLL_INTERVAL))
     }
 
-    /// Marks a missing or corrupt snapshot as invalid, and starts from an older set.
+    /// Marks a missing or incomplete snapshot as invalid, and starts from an older set.
     fn fall_back(
         &mut self,
         mut loading: Box<Loading>,

@@ -35,7 +35,7 @@ impl ConsensusModule {
         snapshots: Option<&SnapshotSet>,
         now: Now,
     ) {
-        let Resources { client, startup, services, peers, gauges } = resources;
+        let Resources { client, startup, services, peers, gauges, repair } = resources;
         let StartupContext { mut directory, settings, identity, replacements, .. } = startup;
         let findings = std::mem::take(&mut directory.findings);
         let handle = client.handle();
@@ -81,7 +81,7 @@ impl ConsensusModule {
             gauges,
         };
         let (ports, archive, join) = (&self.ports, startup.archive, startup.progress);
-        let start = Start { ports, archive, identity, join, replacements, now };
+        let start = Start { ports, archive, identity, join, repair, replacements, now };
         let stalls = StallTracker::new(self.config.limits.cycle_threshold);
         let module = Module {
             features: Features::new(&mut member, start),

@@ -5,7 +5,8 @@
 //!
 //! The member takes no part in elections meanwhile. So it gives up after a few attempts, and at
 //! once if the other members have no leader. The module then starts without the snapshot, and tries
-//! again while it runs.
+//! again while it runs. A member that has no snapshot to start from needs no leader: it copies one
+//! that was taken within its log, and waits as long as its own may still be repaired.
 
 use archive_client::{ArchiveClient, Recording};
 use consensus::{
@@ -18,8 +19,8 @@ use super::error::StartError;
 use super::joining::Resources;
 use super::{ConsensusModule, POLL_INTERVAL, Stage, StartupContext};
 use crate::features::snapshot_join::{
-    Deletions, Fetch, FetchResult, JoinContext, JoinFailed, LeaderSearch, Listing, Need, install,
-    leftovers, usable_log_end,
+    Deletions, Fetch, FetchResult, Guide, JoinContext, JoinFailed, LeaderSearch, Listing, Need,
+    install, leftovers, usable_log_end,
 };
 use crate::files::join_journal::{Journal, JournalFile};
 use crate::options::config::Config;
@@ -28,6 +29,8 @@ use crate::options::config::Config;
 const SEARCH_TIMEOUT: Nanos = Nanos::from_millis(500);
 /// Replaces `SEARCH_TIMEOUT` if the member cannot start without a snapshot of another member.
 const LONG_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Replaces `LONG_SEARCH_TIMEOUT` if its snapshots are damaged, as those of the others may be.
+const DAMAGED_SEARCH_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// Maximum number of fetches in one start. The member fetches again if a fetch has failed, or if
 /// the leader has meanwhile purged the log that follows the fetched snapshot.
 const FETCHES_MAX: usize = 3;
@@ -39,6 +42,8 @@ pub(super) struct SnapshotJoin {
     recording: Option<Recording>,
     journal: JournalFile,
     introduction: Introduction,
+    /// Whether the member had no snapshot to start from when the stage began.
+    needs_snapshot: bool,
     step: Step,
 }
 
@@ -77,11 +82,15 @@ impl ConsensusModule {
     ) -> Result<Work, StartError> {
         let StartupContext { directory, settings, .. } = &resources.startup;
         let journal = JournalFile::new(&self.ports, &self.config.member.directory);
+        let needs_snapshot = usable_log_end(directory, recording.as_ref(), settings).is_none();
         let step = if let Some(content) = journal.settle()? {
             Step::List(content, Listing::begin(&mut archive))
-        } else if self.may_fetch(&resources) {
-            let needs_snapshot = usable_log_end(directory, recording.as_ref(), settings).is_none();
-            let timeout = if needs_snapshot { LONG_SEARCH_TIMEOUT } else { SEARCH_TIMEOUT };
+        } else if self.may_fetch(&resources, needs_snapshot) {
+            let timeout = match needs_snapshot {
+                true if directory.recording_log.has_damaged_snapshot() => DAMAGED_SEARCH_TIMEOUT,
+                true => LONG_SEARCH_TIMEOUT,
+                false => SEARCH_TIMEOUT,
+            };
             let terms = directory.recording_log.terms().into_iter().map(|record| record.term);
             let log_term = terms.max().unwrap_or(LeadershipTermId::NONE);
             Step::Search(LeaderSearch::new(log_term, now.mono + timeout, needs_snapshot))
@@ -91,18 +100,29 @@ impl ConsensusModule {
         let (recovery, _) = directory.recovery(settings.consensus.service_count, None);
         let core = Consensus::new(settings.consensus.clone(), &recovery, self.ports.seed, now);
         let introduction = core.status().introduction();
-        let stage = SnapshotJoin { resources, archive, recording, journal, introduction, step };
+        let stage = SnapshotJoin {
+            resources,
+            archive,
+            recording,
+            journal,
+            introduction,
+            needs_snapshot,
+            step,
+        };
         self.stage = Stage::SnapshotJoin(Box::new(stage));
         Ok(Work::done(1))
     }
 
-    /// Whether this start may try another fetch. One condition is that the other members form a
-    /// quorum, because they must have a leader while this member takes no part in elections.
-    pub(super) fn may_fetch(&self, resources: &Resources) -> bool {
-        let StartupContext { settings, fetch_attempts, .. } = &resources.startup;
-        self.config.member.joins_from_snapshot
-            && settings.members.len() > settings.consensus.quorum()
-            && *fetch_attempts < FETCHES_MAX
+    /// Whether this start may try another fetch. Unless the member needs a snapshot to start, the
+    /// others must form a quorum, because they must have a leader while it takes no part in
+    /// elections. A member whose snapshots are damaged never ends: it may have pieces that the
+    /// others need.
+    pub(super) fn may_fetch(&self, resources: &Resources, needs_snapshot: bool) -> bool {
+        let StartupContext { directory, settings, fetch_attempts, .. } = &resources.startup;
+        let others_min = if needs_snapshot { 1 } else { settings.consensus.quorum() };
+        let awaits_repair = needs_snapshot && directory.recording_log.has_damaged_snapshot();
+        let may_join = self.config.member.joins_from_snapshot && *fetch_attempts < FETCHES_MAX;
+        settings.members.len() > others_min && (awaits_repair || may_join)
     }
 
     pub(super) fn join_from_snapshot(
@@ -112,6 +132,7 @@ impl ConsensusModule {
     ) -> Result<Work, StartError> {
         let mut work = stage.resources.step(now)?.and(stage.archive.poll(now)?);
         work = work.and(Work::done(stage.receive_from_members(now)));
+        work = work.and(stage.resources.step_repair(&mut stage.archive, now));
         let is_writing = stage.store_identity()?;
         let next = match stage.step {
             _ if is_writing => Next::Continue,
@@ -134,11 +155,8 @@ impl ConsensusModule {
 impl SnapshotJoin {
     /// Returns the number of fragments read.
     fn receive_from_members(&mut self, now: Now) -> usize {
-        let Self { resources: Resources { client, peers, startup, .. }, step, .. } = self;
-        let findings = &mut startup.directory.findings;
-        peers.advance(now, |error| findings.push(error.to_string()));
-        client.poll_events(drop);
-        peers.poll_refusals(|member| {
+        let Self { resources, step, .. } = self;
+        resources.peers.poll_refusals(|member| {
             if let Step::Search(search) = step {
                 search.on_leaderless(member);
             }
@@ -152,11 +170,7 @@ impl SnapshotJoin {
             (Step::Fetch(fetch), PeerMessage::CanvassPosition(_)) => fetch.doubt_leader(),
             _ => {}
         };
-        let fragments = peers.receive(on_message, |error| findings.push(error.to_string()));
-        // Removes repeated texts: findings are written to the error log only once the module runs,
-        // and a member may send the same invalid message many times until then.
-        findings.dedup();
-        fragments
+        resources.receive(on_message, now)
     }
 
     /// Stores the leader's identity before a snapshot of its log is copied. Returns whether that
@@ -166,11 +180,12 @@ impl SnapshotJoin {
             (&mut self.resources.startup.identity, &self.resources.peers.identities);
         store.poll()?;
         if let Step::Fetch(fetch) = &self.step
+            && let Some(leader) = fetch.leader()
             && fetch.is_needed()
             && !store.is_writing()
             && store.state().established().is_none()
         {
-            let role = IdentityRole::Follower(fetch.leader());
+            let role = IdentityRole::Follower(leader);
             if let Some(state) = next_identity(claims.own(), role, claims.reporting()) {
                 store.store(state)?;
             }
@@ -213,7 +228,7 @@ impl SnapshotJoin {
 
     /// Advances the search for the leader, and the fetch that follows it.
     fn fetch(&mut self, config: &Config, now: Now) -> Next {
-        let Self { resources, recording, journal, introduction, step, .. } = self;
+        let Self { resources, recording, journal, introduction, needs_snapshot, step, .. } = self;
         let StartupContext { directory, settings, archive, progress, fetch_attempts, .. } =
             &mut resources.startup;
         let (handle, peers) = (&resources.client.handle(), &mut resources.peers);
@@ -227,19 +242,29 @@ impl SnapshotJoin {
             journal,
             progress,
         };
+        let log_end = usable_log_end(directory, recording.as_ref(), settings);
+        let is_repaired = *needs_snapshot && log_end.is_some();
         let result = match step {
+            Step::Search(_) if is_repaired => FetchResult::Unnecessary,
             Step::Search(search) => {
                 let Some(leader) = search.poll(context, now) else { return Next::Continue };
-                let log_end = usable_log_end(directory, recording.as_ref(), settings);
-                if let Some(leader) = leader.filter(|it| log_end < Some(it.log_position)) {
+                let own_log = recording.clone().filter(|_| log_end.is_none()).map(Box::new);
+                let guide = match leader {
+                    Some(it) => (log_end < Some(it.log_position)).then_some(Guide::Leader(it)),
+                    None => own_log.map(|log| Guide::OwnLog(log, directory.recording_log.terms())),
+                };
+                if let Some(guide) = guide.filter(|_| config.member.joins_from_snapshot) {
                     let need = Need::IfPurged(log_end);
-                    *step = Step::Fetch(Fetch::new(leader, need, *fetch_attempts));
+                    *step = Step::Fetch(Fetch::new(guide, need, *fetch_attempts));
                     return Next::Continue;
                 }
                 FetchResult::Unnecessary
             }
             Step::Fetch(fetch) => {
                 let was_needed = fetch.is_needed();
+                if is_repaired {
+                    fetch.cancel();
+                }
                 match fetch.poll(context, || directory.recording_log.recording_ids(), now) {
                     None => return Next::Continue,
                     // The leader's archive did not report where its log begins, so it is unknown

@@ -6,7 +6,7 @@ use wire::cluster::backup::{BackupQuery, BackupReply};
 use wire::cluster::egress::EventCode;
 use wire::cluster::ingress::ChallengeResponse;
 use wire::message::Message;
-use wire::position::StreamId;
+use wire::position::{Position, StreamId};
 use wire::uri::ChannelUri;
 
 use super::BackupError;
@@ -42,8 +42,19 @@ impl Query {
     /// Begins to ask the member with this consensus endpoint. The member replies on the channel
     /// `replies`. The query and the reply both use `stream_id`.
     pub(crate) fn with_reply_channel(
-        (replies, stream_id): (&ChannelUri, StreamId),
+        replies: (&ChannelUri, StreamId),
         endpoint: &str,
+        credentials: &[u8],
+        handle: &Handle,
+        deadline: Nanos,
+    ) -> Result<Self, BackupError> {
+        Self::up_to(replies, (endpoint, Position(i64::MAX)), credentials, handle, deadline)
+    }
+
+    /// Like [`Self::with_reply_channel`], but asks for the newest snapshot up to a position.
+    pub(crate) fn up_to(
+        (replies, stream_id): (&ChannelUri, StreamId),
+        (endpoint, position_max): (&str, Position),
         credentials: &[u8],
         handle: &Handle,
         deadline: Nanos,
@@ -57,8 +68,7 @@ impl Query {
             correlation_id,
             response_stream_id: stream_id.0,
             version: identity::QUERY_VERSION,
-            // Asks for the newest snapshot.
-            log_position: Some(i64::MAX),
+            log_position: Some(position_max.0),
             response_channel: response_channel.as_bytes(),
             encoded_credentials: credentials,
         };

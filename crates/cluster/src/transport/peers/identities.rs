@@ -93,6 +93,11 @@ impl Identities {
         self.excluded_sessions.values().all(|&excluded| excluded != session)
     }
 
+    /// Whether a claim has come from this publication, and shows no other history.
+    pub(super) fn shares_history(&self, session: SessionId) -> bool {
+        self.peers.values().any(|peer| peer.session == session && peer.is_excluded == Some(false))
+    }
+
     pub(super) fn on_report(&mut self, session: SessionId, report: &IdentityReport<'_>) {
         report::read_claim(report, &mut self.scratch);
         self.flags.insert(MemberId(report.member_id), report.flags);

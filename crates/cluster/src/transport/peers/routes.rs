@@ -12,6 +12,7 @@ pub(crate) struct Route {
     pub(crate) template_id: u16,
     sender_offset: usize,
     cluster_id_offset: Option<usize>,
+    pub(super) needs_claim: bool,
 }
 
 impl Route {
@@ -22,7 +23,14 @@ impl Route {
             template_id: M::TEMPLATE_ID,
             sender_offset: offset(M::FIELDS, sender),
             cluster_id_offset: find_offset(M::FIELDS, "cluster_id"),
+            needs_claim: false,
         }
+    }
+
+    /// Accepts the message only after its sender has shown that it belongs to this history. Other
+    /// messages are accepted until the sender has shown that it does not.
+    pub(crate) const fn within_history(self) -> Self {
+        Self { needs_claim: true, ..self }
     }
 
     /// The sender that a message names; `None` if the message is too short, or of another cluster.

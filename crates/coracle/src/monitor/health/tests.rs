@@ -166,3 +166,13 @@ fn a_member_without_counters_of_progress_is_judged_by_its_phase() {
     judge(&mut status, None, &History::default());
     assert!(status.is_ready && status.summary.is_none() && status.stalls.is_empty());
 }
+
+#[test]
+fn holes_explain_why_a_member_is_not_ready_but_do_not_make_it_so() {
+    assert!(judged(|consensus, _| consensus.hole_count = 2).is_ready);
+    let waiting = judged(|consensus, _| {
+        (consensus.phase, consensus.hole_count, consensus.lost_hole_count) = (Phase::Voting, 2, 1);
+    });
+    let problem = waiting.problem.unwrap();
+    assert!(problem.contains("holes: 2, of which no member can fill 1"), "{problem}");
+}

@@ -1,10 +1,10 @@
 //! Scenarios of corrupt files and misdirected writes. Test names begin with the ids that
 //! docs/internals/scenarios.md lists: `s_55` is S-55.
 //!
-//! In the totals, `losses` counts logs that lost a part, and `regains` those that recovered it.
+//! In the totals, `losses` counts logs that were truncated because of damage.
 
-use coracle_simulation::cluster::FaultKind;
 use coracle_simulation::cluster::fixture::Fixture;
+use coracle_simulation::cluster::{Failure, FaultKind};
 
 use super::TestResult;
 
@@ -14,6 +14,36 @@ const SAFE: &str = "checksums yes\nsync data\nsnapshots 0\nrate 60";
 /// The first segment of the log, which is the first recording of each member.
 const LOG: &str = "/archive/0-0.rec";
 
+/// Waits until the members have repaired a recording, and checks that no log was truncated.
+fn finish_repaired(mut fixture: Fixture, members: &[usize], recording_id: i64) -> TestResult {
+    for &member in members {
+        await_error(&mut fixture, member, &format!("recording {recording_id} is repaired"))?;
+    }
+    fixture.await_answers(20)?;
+    assert_eq!(fixture.finish()?.totals.losses, 0);
+    Ok(())
+}
+
+fn await_error(fixture: &mut Fixture, member: usize, text: &str) -> TestResult {
+    let is_there = fixture.wait(20_000, |it| it.errors(member).contains(text))?;
+    assert!(is_there, "member {member} lacks \"{text}\": {}", fixture.errors(member));
+    Ok(())
+}
+
+/// A cluster whose members have been killed after this many snapshots, and 40 answers after each.
+fn killed(seed: u64, members: usize, snapshots: usize) -> Result<Fixture, Failure> {
+    let mut fixture = Fixture::with_settings(seed, members, &format!("{SAFE}\njoins yes"))?;
+    fixture.leader()?;
+    fixture.await_answers(200)?;
+    for _ in 0..snapshots {
+        fixture.request_snapshot();
+        fixture.run(1_000)?;
+        fixture.await_answers(40)?;
+    }
+    (0..members).for_each(|member| fixture.kill(member));
+    Ok(fixture)
+}
+
 #[test]
 fn s_55_a_follower_with_a_corrupt_log_recovers_it_from_the_leader() -> TestResult {
     let mut fixture = Fixture::with_settings(55, 3, SAFE)?;
@@ -22,13 +52,11 @@ fn s_55_a_follower_with_a_corrupt_log_recovers_it_from_the_leader() -> TestResul
     fixture.kill(follower);
     assert!(fixture.corrupt(follower, LOG));
     fixture.start(follower);
-    let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
-    Ok(())
+    finish_repaired(fixture, &[follower], 0)
 }
 
 #[test]
-fn s_55_a_leader_with_a_corrupt_log_recovers_it_from_its_successor() -> TestResult {
+fn s_55_a_leader_with_a_corrupt_log_repairs_it_after_a_restart() -> TestResult {
     let mut fixture = Fixture::with_settings(56, 3, SAFE)?;
     let leader = fixture.leader()?;
     fixture.await_answers(200)?;
@@ -37,9 +65,7 @@ fn s_55_a_leader_with_a_corrupt_log_recovers_it_from_its_successor() -> TestResu
     fixture.start(leader);
     fixture.run(2_000)?;
     fixture.await_answers(50)?;
-    let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
-    Ok(())
+    finish_repaired(fixture, &[leader], 0)
 }
 
 #[test]
@@ -49,13 +75,11 @@ fn s_55_a_running_leader_finds_corruption_and_recovers_its_log() -> TestResult {
     fixture.await_answers(200)?;
     assert!(fixture.corrupt(leader, LOG));
     fixture.await_answers(200)?;
-    let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
-    Ok(())
+    finish_repaired(fixture, &[leader], 0)
 }
 
 #[test]
-fn s_55_a_leader_with_a_corrupt_log_that_a_follower_needs_lets_another_member_lead() -> TestResult {
+fn s_55_a_leader_with_a_corrupt_log_that_a_follower_needs_repairs_it() -> TestResult {
     let mut fixture = Fixture::with_settings(58, 3, SAFE)?;
     let leader = fixture.leader()?;
     let follower = fixture.others(&[leader])[0];
@@ -64,9 +88,7 @@ fn s_55_a_leader_with_a_corrupt_log_that_a_follower_needs_lets_another_member_le
     assert!(fixture.corrupt(leader, LOG));
     fixture.start(follower);
     fixture.await_answers(100)?;
-    let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
-    Ok(())
+    finish_repaired(fixture, &[leader], 0)
 }
 
 #[test]
@@ -103,32 +125,73 @@ fn s_55_a_member_with_a_corrupt_log_elects_no_leader_before_it_has_recovered() -
     assert_eq!(fixture.current_leader(), None, "a leader without all committed entries");
     assert_eq!(fixture.committed(), committed);
     fixture.start(leader);
-    let totals = fixture.finish()?.totals;
-    assert!(totals.losses > 0 && totals.recovered_losses > 0, "{totals:?}");
+    finish_repaired(fixture, &[corrupt], 0)
+}
+
+#[test]
+fn s_56_logs_that_are_damaged_in_different_places_repair_each_other() -> TestResult {
+    for (seed, members) in [(61, 3), (71, 2), (72, 5)] {
+        let mut fixture = killed(seed, members, 0)?;
+        for member in 0..members {
+            for place in 0..3 {
+                let at = 1_000 + 1_001 * (place * members + member) as u64;
+                assert!(fixture.flip_bit(member, LOG, at));
+            }
+            fixture.start(member);
+        }
+        finish_repaired(fixture, &Vec::from_iter(0..members), 0)?;
+    }
     Ok(())
 }
 
 #[test]
-fn s_56_corruption_on_most_disks_at_once_ends_service_and_begins_no_new_log() -> TestResult {
-    let mut fixture = Fixture::with_settings(61, 3, SAFE)?;
-    fixture.leader()?;
-    fixture.await_answers(200)?;
-    let committed = fixture.committed();
-    (0..3).for_each(|member| fixture.kill(member));
-    assert!(fixture.corrupt(0, LOG) && fixture.corrupt(1, LOG));
-    (0..3).for_each(|member| fixture.start(member));
-    fixture.run(15_000)?;
-    assert_eq!(fixture.current_leader(), None);
-    assert_eq!(fixture.committed(), committed);
-    let lossy: Vec<_> = fixture.members().iter().map(|member| member.has_lost_entries).collect();
-    assert_eq!(lossy, [true, true, false]);
+fn s_56_a_piece_that_is_gone_everywhere_is_named_and_nothing_is_deleted() -> TestResult {
+    for (seed, members) in [(73, 3), (74, 1)] {
+        let mut fixture = killed(seed, members, 0)?;
+        for member in 0..members {
+            assert!(fixture.flip_bit(member, LOG, 5_000));
+            fixture.start(member);
+        }
+        for member in 0..members {
+            await_error(&mut fixture, member, "and no member has that piece. Nothing was deleted")?;
+        }
+        assert_eq!(fixture.current_leader(), None);
+        // One copy of the piece is enough.
+        fixture.kill(0);
+        assert!(fixture.flip_bit(0, LOG, 5_000));
+        fixture.start(0);
+        finish_repaired(fixture, &Vec::from_iter(1..members), 0)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn s_56_a_lost_piece_that_a_snapshot_covers_stops_neither_members_nor_a_new_disk() -> TestResult {
+    for (seed, members) in [(75, 3), (76, 1)] {
+        let mut fixture = killed(seed, members, 1)?;
+        for member in 0..members {
+            assert!(fixture.flip_bit(member, LOG, 5_000));
+            fixture.start(member);
+        }
+        await_error(&mut fixture, 0, "no member has that piece. A snapshot covers it")?;
+        fixture.await_answers(40)?;
+        if members > 1 {
+            fixture.kill(0);
+            fixture.wipe(0);
+            fixture.start(0);
+            let committed = fixture.committed();
+            assert!(fixture.wait(20_000, |it| it.applied(0) > committed)?, "{}", fixture.errors(0));
+        }
+        let totals = fixture.finish()?.totals;
+        assert_eq!((totals.losses, totals.joins > 0), (0, members > 1));
+    }
     Ok(())
 }
 
 /// Recording 0 is the log. Recordings 1 and 2 are the first snapshot, 3 and 4 the second one: each
 /// has one recording of the service and one of the consensus module.
 #[test]
-fn s_57_a_member_with_a_corrupt_snapshot_starts_from_an_older_one() -> TestResult {
+fn s_57_a_member_with_a_corrupt_snapshot_starts_from_it_or_from_an_older_one() -> TestResult {
     for (seed, segment) in [(62, "/archive/3-0.rec"), (63, "/archive/4-0.rec")] {
         let mut fixture = Fixture::with_settings(seed, 3, SAFE)?;
         let leader = fixture.leader()?;
@@ -151,7 +214,7 @@ fn s_57_a_member_with_a_corrupt_snapshot_starts_from_an_older_one() -> TestResul
 
 /// Recordings 1 and 2 are the only snapshot.
 #[test]
-fn s_57_a_member_with_only_corrupt_snapshots_starts_from_the_log() -> TestResult {
+fn s_57_a_member_with_only_corrupt_snapshots_starts() -> TestResult {
     let mut fixture = Fixture::with_settings(64, 3, SAFE)?;
     let leader = fixture.leader()?;
     let member = fixture.others(&[leader])[0];

@@ -358,3 +358,79 @@ fn a_crash_at_any_write_of_a_join_leaves_the_old_or_the_new_state() -> TestResul
 fn a_crash_at_any_write_of_a_join_with_write_ahead_logs_leaves_one_of_both_states() -> TestResult {
     join_and_crash_at_each_write(11, "sync all\nchecksums yes\ntears yes")
 }
+
+/// The first segment of each recording of a member's snapshots.
+fn segments(fixture: &mut Fixture, member: usize) -> Result<Vec<String>, Failure> {
+    let all = fixture.ask_archive(member, |archive| archive.list_recordings(0, 100))?.unwrap();
+    let snapshots = all.iter().filter(|recording| recording.stream_id.0 != LOG_STREAM);
+    Ok(snapshots.map(|recording| format!("/archive/{}-0.rec", recording.id)).collect())
+}
+
+const CHECKED: &str = "checksums yes\nsync data";
+
+#[test]
+fn the_only_snapshot_is_put_together_if_it_is_damaged_on_all_members() -> TestResult {
+    let mut fixture = cluster(40, 3, CHECKED)?;
+    fixture.leader()?;
+    snapshot_and_purge(&mut fixture, &[0, 1, 2])?;
+    for member in 0..3 {
+        let snapshots = segments(&mut fixture, member)?;
+        let longest = |path: &&String| {
+            let bytes = &fixture.copy(member).files[std::path::Path::new(path)];
+            bytes.iter().rposition(|&byte| byte != 0)
+        };
+        let path = snapshots.iter().max_by_key(longest).unwrap().clone();
+        fixture.kill(member);
+        assert!(fixture.flip_bit(member, &path, 1_000 + 9_000 * member as u64));
+    }
+    (0..3).for_each(|member| fixture.start(member));
+    fixture.await_answers(20)?;
+    (0..3).for_each(|member| assert!(fixture.errors(member).contains("is repaired")));
+    assert_eq!(fixture.finish()?.totals.joins, 0);
+    Ok(())
+}
+
+#[test]
+fn two_members_whose_snapshot_is_gone_copy_it_without_a_leader() -> TestResult {
+    let mut fixture = cluster(41, 3, CHECKED)?;
+    fixture.leader()?;
+    snapshot_and_purge(&mut fixture, &[0, 1, 2])?;
+    let paths = [segments(&mut fixture, 0)?, segments(&mut fixture, 1)?];
+    (0..3).for_each(|member| fixture.kill(member));
+    for (member, paths) in paths.iter().enumerate() {
+        // Without any checksum of its own, the member can trust no piece.
+        assert!(fixture.remove_file(member, &paths[0]));
+        assert!(fixture.remove_file(member, &format!("{}.sum", paths[0])));
+    }
+    (0..3).for_each(|member| fixture.start(member));
+    await_phase(&mut fixture, 0, JoinPhase::Installed)?;
+    await_phase(&mut fixture, 1, JoinPhase::Installed)?;
+    fixture.await_answers(20)?;
+    assert_eq!(fixture.finish()?.totals.losses, 0);
+    Ok(())
+}
+
+#[test]
+fn a_member_gets_past_a_hole_that_the_others_have_purged_without_a_truncation() -> TestResult {
+    let mut fixture = cluster(42, 3, CHECKED)?;
+    let leader = fixture.leader()?;
+    let [damaged, other] = fixture.others(&[leader])[..] else { unreachable!() };
+    fixture.await_answers(20)?;
+    fixture.kill(damaged);
+    snapshot_and_purge(&mut fixture, &[leader, other])?;
+    assert!(fixture.flip_bit(damaged, "/archive/0-0.rec", 5_000));
+    fixture.start(damaged);
+    await_service(&mut fixture, damaged)?;
+    assert_no_leftovers(&mut fixture, damaged)?;
+    // No other member has the frame with which the new log begins.
+    let all = fixture.ask_archive(damaged, |archive| archive.list_recordings(0, 100))?.unwrap();
+    let log = all.iter().find(|recording| recording.stream_id.0 == LOG_STREAM).unwrap();
+    let base = log.start_position.0 - log.start_position.0 % i64::from(log.term_length);
+    fixture.kill(damaged);
+    let (path, at) = (format!("/archive/{}-{base}.rec", log.id), log.start_position.0 - base + 8);
+    assert!(fixture.flip_bit(damaged, &path, at.cast_unsigned()));
+    fixture.start(damaged);
+    assert!(fixture.wait(10_000, |it| it.errors(damaged).contains("is repaired"))?);
+    assert_eq!(fixture.finish()?.totals.losses, 0);
+    Ok(())
+}
