@@ -54,10 +54,15 @@ impl DamagedRecording {
     pub(super) fn is_searched(&self) -> bool {
         self.ahead.is_empty() && self.behind.is_empty()
     }
+}
 
-    /// Called when frames were written in `range`. A search must not go on within one of them.
-    pub(super) fn on_written(&mut self, range: &Range<i64>) {
-        for unsearched in [&mut self.ahead, &mut self.behind] {
+impl CorruptionTracker {
+    /// Called when frames are written in `range`. A search must not go on within one of them.
+    pub(super) fn on_written(&mut self, recording_id: i64, range: &Range<i64>) {
+        let damaged = self.recordings.get_mut(&recording_id).into_iter();
+        let probes = self.probes.iter_mut().filter(|((id, _), _)| *id == recording_id);
+        let searches = damaged.flat_map(|it| [&mut it.ahead, &mut it.behind]);
+        for unsearched in searches.chain(probes.map(|(_, probe)| probe)) {
             if range.contains(&unsearched.start) {
                 unsearched.start = range.end;
             }

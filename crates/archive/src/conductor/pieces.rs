@@ -242,10 +242,10 @@ impl Conductor {
         mut patch: Patch,
         now: Now,
     ) -> io::Result<()> {
+        self.corruption.on_written(recording_id, &patch.range);
         let Some(damaged) = self.corruption.recordings.get_mut(&recording_id) else {
             return Err(io::Error::other("it has changed"));
         };
-        damaged.on_written(&patch.range);
         let is_written = damaged.damage.write(&self.store, &mut patch)?;
         if is_written && !patch.is_last() {
             let outcome = damaged.damage.outcome(&patch);

@@ -182,7 +182,7 @@ impl Conductor {
             stream_id: parameters.stream_id,
             // Known holes end a replay even if no option asks for checksums.
             checksum: (self.config.storage.replay_checksum)
-                .or(self.holes(recording.id).map(|_| Checksum::Crc32c)),
+                .or_else(|| self.holes(recording.id).map(|_| Checksum::Crc32c)),
             recording,
         };
         let deadline = now.mono + self.config.limits.connect_timeout;

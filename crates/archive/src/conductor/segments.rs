@@ -295,7 +295,8 @@ impl Conductor {
         }
         self.replayer.stop_all(Some(recording_id));
         self.catalog.update(recording_id, |it| {
-            if it.has_open_end() && position < stop {
+            // The client knows that a frame ends at `position`.
+            if it.has_open_end() {
                 it.stop_timestamp = now.epoch_millis();
             }
             it.stop_position = position;

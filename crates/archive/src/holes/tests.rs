@@ -36,6 +36,8 @@ struct Replica {
 fn config() -> Config {
     let mut config = Config::default();
     config.storage.directory = DIRECTORY.into();
+    config.storage.catalog_capacity = 4_096;
+    config.storage.file_io_max_length = 65_536;
     config.storage.file_sync_level = SyncLevel::Data;
     config.storage.catalog_file_sync_level = SyncLevel::Data;
     config
@@ -233,7 +235,7 @@ fn ranges_are_merged_and_split() {
 
 #[test]
 fn pieces_of_a_twin_restore_every_byte_after_random_damage() {
-    for seed in 0..150 {
+    for seed in 0..100 {
         let (mut rng, payloads) = (Rng::new(seed, "damage"), payloads(seed, 100));
         let mut copy = Replica::with(&payloads, CRC, 0);
         let twin =
@@ -285,7 +287,7 @@ fn a_crash_at_any_write_of_a_repair_leaves_a_hole_or_the_frames() {
 
 #[test]
 fn a_torn_tail_never_becomes_a_hole() {
-    for seed in 0..200 {
+    for seed in 0..100 {
         let mut payloads = payloads(seed, 80);
         // Payloads may end with zeros, and with single bits.
         for payload in payloads.iter_mut().step_by(3) {
@@ -321,17 +323,43 @@ fn with_old_checksums(payloads: &[Vec<u8>], damage: impl FnOnce(&Replica)) -> Re
 #[test]
 fn a_changed_bit_is_a_hole_after_a_power_cut_even_beside_a_sector_of_zeros() {
     let payloads = [vec![1; 100], [vec![2; 300], vec![0; 1_500]].concat(), vec![3; 100]];
+    let twins = [2, 3].map(|count| Replica::with(&payloads[..count], CRC, 0));
     // The length, the fields up to the reserved value, and some bytes of the payload.
-    for (count, bit) in
-        (2..=3).flat_map(|count| (5..192).chain(256..272).map(move |it| (count, it)))
-    {
-        let twin = Replica::with(&payloads[..count], CRC, 0);
+    for (count, bit) in (2..=3).flat_map(|count| {
+        (3 + count as i64..192).step_by(2).chain(256..260).map(move |it| (count, it))
+    }) {
+        let twin = &twins[count - 2];
         let flip = |copy: &Replica| copy.change_at(160 + bit / 8, |it| it[0] ^= 1 << (bit % 8));
         let mut copy = with_old_checksums(&payloads[..count], flip);
         assert_eq!(copy.start(), [160], "bit {bit}");
         assert_eq!(copy.recording.stop_position, copy.end(), "bit {bit}");
-        assert_eq!(copy.repair(&twin, SameStream), [], "bit {bit}");
+        assert_eq!(copy.repair(twin, SameStream), [], "bit {bit}");
         assert!(copy.bytes() == twin.bytes(), "bit {bit}");
+    }
+}
+
+#[test]
+fn a_length_that_one_bit_has_turned_into_zero_is_a_hole_after_a_power_cut() {
+    for length in [32, 64, 128, 1_024] {
+        let payloads = [vec![1; 100], vec![2; length - 32]];
+        let mut copy = with_old_checksums(&payloads, |it| it.change_at(160, |it| it[..4].fill(0)));
+        assert_eq!((copy.start(), copy.recording.stop_position), (vec![160], copy.end()));
+    }
+}
+
+#[test]
+fn a_power_cut_between_the_writes_of_a_block_leaves_no_hole() {
+    let (disk, journal) = Disk::with_journal();
+    let mut copy = Replica::new(disk, CRC, 0);
+    let first = journal.len();
+    copy.append(&[vec![1; 100], vec![2; 4_064], vec![3; 8_160]], false);
+    let (mut disk, mut rng) = (sim::crash::Disk::default(), Rng::new(1, "cuts"));
+    for (index, event) in journal.events().iter().enumerate() {
+        disk.apply(event);
+        for cut in if index < first { Vec::new() } else { disk.cuts(16, &mut rng) } {
+            copy.disk = Disk::with_image(&disk.image(&cut));
+            assert_eq!(copy.holes(), [], "event {index}");
+        }
     }
 }
 

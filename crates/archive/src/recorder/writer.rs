@@ -219,7 +219,7 @@ impl Writer {
                 self.scratch.reset(stored.len());
                 self.scratch.copy_from_slice(stored);
                 store_checksums(&mut self.scratch, checksum);
-                write_block(&*self.file, &self.scratch, offset)?;
+                write_marked_block(&*self.file, &mut self.scratch, offset)?;
                 if let Some(checksums) = &mut self.header_checksums {
                     checksums.append(&self.scratch, offset)?;
                 }
@@ -437,6 +437,19 @@ fn write_block(file: &dyn File, block: &[u8], offset: u64) -> io::Result<()> {
         let _ = write_all_at(file, &(-1_i32).to_le_bytes(), offset);
     })?;
     write_all_at(file, length, offset)
+}
+
+/// Like [`write_block`], but the first frame has the length -1 until the block is written. A length
+/// of 0 before a valid checksum then shows damage: one changed bit turns a power of two into 0.
+fn write_marked_block(file: &dyn File, block: &mut [u8], offset: u64) -> io::Result<()> {
+    let is_within_page = offset % PAGE + block.len() as u64 <= PAGE;
+    let Some(first) = block.first_chunk_mut::<4>().filter(|_| !is_within_page) else {
+        return write_all_at(file, block, offset);
+    };
+    let length = std::mem::replace(first, (-1_i32).to_le_bytes());
+    let written = write_all_at(file, block, offset);
+    block[..4].copy_from_slice(&length);
+    written.and_then(|()| write_all_at(file, &length, offset))
 }
 
 /// Whether the last frame of a block contains a page of zeros.

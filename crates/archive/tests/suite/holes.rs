@@ -202,9 +202,8 @@ fn a_recording_keeps_its_length_without_its_last_segment_and_is_extended_before_
     twins.assert_whole(COUNT + 5);
 }
 
-#[test]
-fn a_recording_with_an_open_end_is_extended_only_after_the_repair() {
-    let mut twins = Twins::new(5);
+/// Damages the last frame so that its length is unknown, and restarts. Returns its position.
+fn open_the_end(twins: &mut Twins) -> i64 {
     let (end, last) = (twins.end(), twins.ends[COUNT as usize - 2]);
     twins.damage(last, &vec![0; (end - last) as usize]);
     twins.damage(last, &[9; 32]);
@@ -212,13 +211,32 @@ fn a_recording_with_an_open_end_is_extended_only_after_the_repair() {
     let checksums = twins.fixture.sites[0].ports.files.open(&name).unwrap();
     checksums.set_length(0).and_then(|()| checksums.sync(SyncKind::All)).unwrap();
     twins.cut_power();
+    last
+}
+
+#[test]
+fn a_truncation_at_an_open_end_confirms_it() {
+    let mut twins = Twins::new(8);
+    let last = open_the_end(&mut twins);
+    let stop = twins.fixture.stop_position(0, 0).unwrap();
+    twins.fixture.request(0, |it| it.truncate_recording(0, stop)).unwrap();
+    twins.extend(stop.0, 0..3);
+    assert_eq!((twins.holes(), twins.fixture.recorded(0, 0) > Some(stop.0)), (vec![last], true));
+}
+
+#[test]
+fn a_recording_with_an_open_end_is_extended_only_after_the_repair() {
+    let mut twins = Twins::new(5);
+    let (end, last) = (twins.end(), open_the_end(&mut twins));
     let stop = twins.fixture.stop_position(0, 0).unwrap().0;
     assert!(last < stop && stop < end, "{last} {stop} {end}");
     let local = SourceLocation::Local;
     let refused = twins.fixture.request(0, |it| it.extend_recording(0, IPC, STREAM, local, true));
     assert!(refused.unwrap_err().to_string().contains("its last frames are damaged"));
     twins.repair();
-    assert!(twins.fixture.stop_position(0, 0).unwrap().0 > stop);
+    twins.extend(end, COUNT..COUNT + 5);
+    twins.stop();
+    twins.assert_whole(COUNT + 5);
 }
 
 #[test]

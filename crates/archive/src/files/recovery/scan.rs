@@ -131,7 +131,7 @@ impl Scanner<'_> {
         if self.inspector.is_unreadable(position, HEADER_LENGTH)? {
             return Ok(None);
         }
-        // The writer stores the length of a block's first frame last, and -1 after a failed write.
+        // The writer stores the length of a block's first frame last. Until then it is 0 or -1.
         // Header checksums follow the block, but a power cut may keep them without it.
         let lacks_length = match header.frame_length {
             0 => header.is_at(self.inspector.recording.frame_location(position)),
@@ -141,12 +141,23 @@ impl Scanner<'_> {
             let is_unfinished = lacks_length && !self.inspector.has_checksum(position)?;
             return Ok(is_unfinished.then_some(End::Empty));
         }
-        if lacks_length || self.is_unwritten(position)? {
+        if lacks_length && !self.has_lost_length(position, header)?
+            || self.is_unwritten(position)?
+        {
             return Ok(Some(End::Empty));
         }
         let is_torn = is_bug_injected("damage-taken-for-torn")
             || self.inspector.is_valid(position, header) && self.is_torn(position, header)?;
         Ok(is_torn.then_some(End::Torn))
+    }
+
+    /// Whether one changed bit has turned the length of a frame with a checksum into 0. The writer
+    /// leaves -1 in such a frame.
+    fn has_lost_length(&mut self, position: i64, header: &Header) -> io::Result<bool> {
+        // The checksum of an empty payload is 0.
+        let empty = (header.session_id == 0).then_some(STEP);
+        let length = self.inspector.length_by_checksum(position)?.or(empty);
+        Ok(header.frame_length == 0 && length.is_some_and(|length| length.count_ones() == 1))
     }
 
     /// Whether the sector has only zeros from `position` on. Earlier frames in the same sector may
