@@ -21,6 +21,13 @@ pub(super) type Lock = Box<dyn FileLock>;
 /// milliseconds.
 pub const LOCK_FILE_NAME: &str = "coracle.lock";
 const LOCK_LENGTH: usize = 16;
+/// The directories for logs.
+const LOG_DIRECTORIES: [&str; 2] = ["publications", "images"];
+/// The names of the files that show an archive, a member and a feed end like this.
+const DATA_NAMES: [&str; 3] = ["archive.catalog", "recording.log", ".events"];
+/// So many levels of directories are searched for them. That finds the files of a node from two
+/// levels above its directory.
+const SEARCH_DEPTH: usize = 4;
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> LaunchError + '_ {
     move |error| LaunchError::Io { path: path.to_path_buf(), error }
@@ -28,7 +35,8 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> LaunchError + '_ {
 
 /// Takes over the directory: locks it, removes its content except for the lock file, and creates
 /// the directories for logs. Fails if another Coracle driver holds the lock. Also fails if an Aeron
-/// driver is running in the directory, unless `delete_on_start` is set.
+/// driver is running in the directory, or if it has the data of an archive or a member, unless
+/// `delete_on_start` is set.
 pub(super) fn prepare(config: &Config, ports: &Ports, now: Now) -> Result<Lock, LaunchError> {
     let directory = &config.directory.path;
     let files = ports.files.as_ref();
@@ -40,14 +48,36 @@ pub(super) fn prepare(config: &Config, ports: &Ports, now: Now) -> Result<Lock, 
     if !config.directory.delete_on_start && is_active(config, files, &lock_path, now) {
         return Err(active());
     }
+    if !config.directory.delete_on_start
+        && let Some(data) = find_data(directory, files, SEARCH_DEPTH)
+    {
+        return Err(io_error(directory)(io::Error::other(format!(
+            "a driver deletes all in its directory, and this one has {}: give the driver a \
+             directory of its own",
+            data.display()
+        ))));
+    }
     save_error_log(directory, files, now);
     remove_all_but(directory, LOCK_FILE_NAME, files).map_err(io_error(directory))?;
     write_owner(&lock_path, files, ports.process_id, now).map_err(io_error(&lock_path))?;
-    for name in ["publications", "images"] {
+    for name in LOG_DIRECTORIES {
         let path = directory.join(name);
         files.create_directory(&path).map_err(io_error(&path))?;
     }
     Ok(lock)
+}
+
+/// A file of an archive, a member or a feed, in or below the directory.
+fn find_data(directory: &Path, files: &dyn Files, depth: usize) -> Option<PathBuf> {
+    let below = depth.checked_sub(1)?;
+    files.list(directory).ok()?.into_iter().find_map(|entry| {
+        let path = directory.join(&entry.name);
+        match entry.is_directory {
+            true if LOG_DIRECTORIES.contains(&&*entry.name) => None,
+            true => find_data(&path, files, below),
+            false => DATA_NAMES.iter().any(|it| entry.name.ends_with(it)).then_some(path),
+        }
+    })
 }
 
 /// The content of the previous driver's `cnc.dat`.
