@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout)]
 
 mod control;
+mod deletions;
 mod members;
 mod releases;
 mod service;
@@ -33,6 +34,8 @@ macro_rules! tests {
 const TESTS: &[(&str, fn())] = tests![
     upgrade_under_load,
     releases::run,
+    deletions::a_driver_does_not_clear_the_directory_of_a_member,
+    deletions::a_purge_waits_for_a_snapshot_that_can_be_read,
     control::no_command_succeeds_on_a_leader_that_is_cut_off,
     control::a_suspended_cluster_takes_in_a_new_disk,
     control::a_remote_check_covers_each_member_that_it_names

@@ -3,8 +3,11 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coracle::cluster::recording_log::RecordingLog;
+use coracle::runtime::files::Files;
 use coracle::typed::{Client, Service};
 use coracle::{ConnectOptions, os};
 
@@ -118,9 +121,23 @@ impl Members {
         assert!(self.processes[id].take().unwrap().wait().unwrap().success());
     }
 
+    pub(crate) fn add_option(&self, id: usize, line: &str) {
+        let file = self.directory.join(format!("{id}.toml"));
+        fs::write(&file, format!("{}\n{line}", fs::read_to_string(&file).unwrap())).unwrap();
+    }
+
     pub(crate) fn wipe(&mut self, id: usize) {
         self.stop(id);
         fs::remove_dir_all(self.directory.join(format!("node{id}"))).unwrap();
+    }
+
+    /// The first segment of the service's part, if the member lists a valid snapshot there.
+    pub(crate) fn snapshot_file(&self, id: usize, position: i64) -> Option<PathBuf> {
+        let (files, node): (Arc<dyn Files>, _) =
+            (Arc::new(os::files::OsFiles), self.directory.join(format!("node{id}")));
+        let parts = RecordingLog::read(&files, &node.join("cluster")).ok()?.snapshots();
+        let part = parts.iter().find(|it| it.position.0 == position && it.service_id == 0)?;
+        Some(node.join(format!("archive/{}-0.rec", part.recording_id.0)))
     }
 
     pub(crate) fn log(&self, id: usize) -> String {

@@ -295,6 +295,12 @@ impl SnapshotLoad {
         self.done
     }
 
+    /// How many bytes have been read, if the recording is being read.
+    pub(crate) fn length_read(&self) -> i64 {
+        let LoadState::Reading(subscription, _) = &self.state else { return 0 };
+        subscription.images().next().map_or(0, |it| it.position().0 - it.join_position().0)
+    }
+
     /// The recording that is read.
     #[must_use]
     pub const fn recording_id(&self) -> RecordingId {

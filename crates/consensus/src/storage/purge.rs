@@ -47,6 +47,18 @@ impl Purge<'_> {
     }
 }
 
+impl PurgeLimits {
+    /// What may go now, if the member has just read its snapshot at `intact` without a fault. The
+    /// older snapshots and the log are the only way to its state if that snapshot is damaged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before(self, intact: Position, rules: StorageRules) -> Self {
+        let is_log_bound = rules.has(StorageRule::PurgeWithinOwnSnapshot);
+        let log = if is_log_bound { self.log.min(intact) } else { self.log };
+        Self { snapshots: self.snapshots.min(intact), log }
+    }
+}
+
 /// The highest position such that a quorum of members has a snapshot at that position or later.
 /// `newest` has the position of each member's newest snapshot. Unknown positions are left out.
 pub fn covered_by_quorum(newest: impl Iterator<Item = Position>, quorum: usize) -> Position {
@@ -81,6 +93,13 @@ mod tests {
     #[test]
     fn a_snapshot_counts_only_if_a_quorum_has_it_or_a_newer_one() {
         assert_eq!([&[][..], &[32], &[32, 64]].map(|others| limit(1, others, 128)), [0, 32, 64]);
+    }
+
+    #[test]
+    fn nothing_beyond_a_snapshot_that_was_read_back_is_removed() {
+        let at = |it| PurgeLimits { snapshots: Position(it), log: Position(it) };
+        let proven = [0, 32, 128].map(|it| at(96).before(Position(it), StorageRules::default()));
+        assert_eq!(proven, [0, 32, 96].map(at));
     }
 
     #[test]

@@ -6,7 +6,8 @@
 //!
 //! - the leader's `schedule` decides when a snapshot is due, and which members take it;
 //! - a member that lacks the newest snapshot makes a `copy`;
-//! - each member removes old snapshots and the log before them (`removal`).
+//! - each member removes old snapshots and the log before them (`removal`), once it has read
+//!   the snapshot that takes their place (`read_back`).
 //!
 //! A typed service without these options takes `defaults`, of which old ones are removed too.
 //!
@@ -18,6 +19,7 @@ mod copy;
 pub mod counters;
 mod defaults;
 pub(crate) mod limit;
+mod read_back;
 pub(crate) mod removal;
 mod schedule;
 mod session;
@@ -43,6 +45,7 @@ use counters::{
     TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
 };
 use defaults::DefaultList;
+use read_back::ReadBack;
 use removal::{Limits, Removal};
 use schedule::{Decision, LeaderState, Schedule};
 use session::Session;
@@ -89,6 +92,7 @@ pub(crate) struct Retention {
     session: Session,
     copier: Copier,
     removal: Removal,
+    read_back: ReadBack,
     /// The newest complete snapshots that are durable, newest first. Their number is limited to the
     /// number that is kept, or to 1 if all are kept.
     snapshots: Vec<SnapshotSet>,
@@ -117,9 +121,13 @@ impl Feature for Retention {
             member.errors.report(Event::Delayed(error.to_string()));
             (self.copier, self.removal) =
                 (Copier::default(), Removal::new(member.settings.cluster_id));
+            self.read_back = ReadBack::default();
             Work::done(1)
         });
-        if work.done == 0 && now.mono < self.next_step {
+        let is_step_due = work.done > 0 || now.mono >= self.next_step;
+        let read = |archive| self.read_back.poll(archive, member, self.config.rate, now);
+        let work = work.and(self.session.archive().map_or(Work::NONE, read));
+        if !is_step_due {
             return Ok(work);
         }
         self.next_step = now.mono + STEP_INTERVAL;
@@ -157,6 +165,7 @@ impl Retention {
             session: Session::new(archive, &member.handle),
             copier: Copier::default(),
             removal: Removal::new(member.settings.cluster_id),
+            read_back: ReadBack::default(),
             snapshots: Vec::new(),
             next_step: Nanos(0),
             next_status: Nanos(0),
@@ -354,7 +363,9 @@ impl Retention {
         let log = needed.iter().copied().fold(allowed.log, Position::min);
         let may_purge_unlisted = !own.is_taking_snapshot && !own.is_copying;
         let (snapshots, only) = (allowed.snapshots, None);
-        let mut limits = Limits { log_recording, snapshots, needed, only, log, may_purge_unlisted };
+        let proven = allowed.before(self.read_back.intact(member, now.mono), storage_rules());
+        let mut limits =
+            Limits { log_recording, snapshots, needed, only, log, proven, may_purge_unlisted };
         // Nobody has asked for a purge, so the log and all other snapshots stay.
         if self.config.keep == 0 {
             let own = member.persister.recording_log().snapshots();
@@ -371,6 +382,9 @@ impl Retention {
                 member.counters.add(PURGES, 1);
             }
             Some(removal::Event::Failed(text)) => member.errors.report(Event::NotRemoved(text)),
+        }
+        if let Some(oldest_kept) = self.snapshots.last().filter(|_| self.removal.lacks_proof) {
+            self.read_back.begin(oldest_kept, archive, member, now);
         }
         Ok(())
     }

@@ -6,7 +6,8 @@
 //!
 //! | step | after a crash |
 //! |---|---|
-//! | mark the entries of old snapshots as invalid, and sync | the member starts from a newer snapshot |
+//! | mark the entries of old snapshots as invalid, and sync | the member starts from a newer
+//! snapshot |
 //! | purge each recording that an invalid entry names | an unknown recording counts as purged |
 //! | remove that entry | the entry is removed later |
 //! | purge the segments of the log | the next purge also deletes segments that were left |
@@ -16,6 +17,7 @@ use archive_client::{
     ArchiveClient, ArchiveErrorCode, Recording, RecordingSignal, Request, RequestError,
 };
 use client::CorrelationId;
+use consensus::storage::PurgeLimits;
 use consensus::{LeadershipTermId, Outcome, RecordingId, SnapshotEntry};
 use runtime::Nanos;
 use wire::cluster::retention::SNAPSHOT_OF_KEY;
@@ -50,6 +52,8 @@ pub(crate) struct Limits {
     pub(crate) only: Option<Vec<(Position, LeadershipTermId)>>,
     /// Segments of the log that end at this position or before are purged.
     pub(crate) log: Position,
+    /// The part of all that for which a snapshot has been read back. The rest waits.
+    pub(crate) proven: PurgeLimits,
     /// True if no snapshot is being taken or copied. Only then may a snapshot that recording.log
     /// does not name be purged.
     pub(crate) may_purge_unlisted: bool,
@@ -83,6 +87,8 @@ pub(crate) struct Removal {
     /// All recordings with lower ids were searched for snapshots that recording.log lacks.
     search_from: i64,
     next_search: Nanos,
+    /// Whether something waits only for [`Limits::proven`].
+    pub(super) lacks_proof: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -124,6 +130,7 @@ impl Removal {
             log_refusals: Refusals::default(),
             search_from: 0,
             next_search: Nanos(0),
+            lacks_proof: false,
         }
     }
 
@@ -207,6 +214,11 @@ impl Removal {
         let recording_log = persister.recording_log();
         let mut old: Vec<_> = recording_log.valid_snapshots().collect();
         old.retain(|entry| limits.covers(entry) && !limits.needed.contains(&entry.position));
+        let is_proven = |entry: &SnapshotEntry| entry.position < limits.proven.snapshots;
+        self.lacks_proof = !old.iter().all(is_proven)
+            || recording_log.invalid_snapshot(|it| limits.covers(it) && !is_proven(it)).is_some()
+            || self.next_start(limits.log, 0) > self.next_start(limits.proven.log, 0);
+        old.retain(is_proven);
         if !old.is_empty() {
             let mut ids = old.iter().map(|entry| entry.recording_id);
             persister.edit_snapshots(|log| ids.try_for_each(|id| log.invalidate(id).map(drop)))?;
@@ -217,7 +229,7 @@ impl Removal {
             self.search_from = 0;
             return Ok(Some(Event::Removed(count)));
         }
-        let invalid = recording_log.invalid_snapshot(|entry| limits.covers(entry));
+        let invalid = recording_log.invalid_snapshot(|it| limits.covers(it) && is_proven(it));
         if let Some(id) = invalid.filter(|_| self.snapshot_refusals.retry_at <= now) {
             // If the catalog of the archive was lost, the id may belong to another recording now.
             let is_in_use = id == limits.log_recording || recording_log.has_snapshot(id);
@@ -246,16 +258,21 @@ impl Removal {
             return None;
         }
         let id = limits.log_recording.0;
-        let Some(log) = self.log.as_ref().filter(|log| log.id == id) else {
+        if self.log.as_ref().is_none_or(|log| log.id != id) {
             return Some(Step::DescribingLog(archive.list_recording(id)));
-        };
+        }
         // After a refusal, tries only the first segment: the replay that caused the refusal may no
         // longer need it.
         let length_max = if self.log_refusals.count > 0 { 0 } else { PURGE_LENGTH_MAX };
-        let first_base = log.start_position.0 & -i64::from(log.term_length);
-        let start =
-            start_after_purge(first_base, log.segment_length.into(), limits.log, length_max)?;
+        let start = self.next_start(limits.log.min(limits.proven.log), length_max)?;
         Some(Step::PurgingLog(start, archive.purge_segments(id, start)))
+    }
+
+    /// See [`start_after_purge`]. `None` also while the log is not described.
+    fn next_start(&self, limit: Position, length_max: i64) -> Option<Position> {
+        let log = self.log.as_ref()?;
+        let first_base = log.start_position.0 & -i64::from(log.term_length);
+        start_after_purge(first_base, log.segment_length.into(), limit, length_max)
     }
 
     fn await_deletion(&mut self, archive: &mut ArchiveClient, now: Nanos) {
