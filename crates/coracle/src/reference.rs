@@ -106,5 +106,8 @@ fn no_two_counters_share_a_type_or_a_metric() {
             other.type_id == row.type_id || !row.metric.is_empty() && other.metric == row.metric
         };
         assert_eq!(rows[..index].iter().find(is_same), None, "{row:?}");
+        // The driver's own counters have no rows.
+        use wire::counters::CounterTypeId as Id;
+        assert!(![Id::SPACE_SHORTAGE, Id::BELL].contains(&row.type_id), "{row:?}");
     }
 }

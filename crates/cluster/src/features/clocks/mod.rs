@@ -13,9 +13,9 @@ wire::counters! {
     pub const COUNTERS;
     /// 1 if the wall clock of this member is a second or more from the time of a majority; 2 if it
     /// is that far from another one, and nothing shows which is right. Otherwise 0.
-    FAULT = 980, "Cluster clock fault" => "member_clock_fault";
+    FAULT = 971, "Cluster clock fault" => "member_clock_fault";
     /// By how much a faulty wall clock is ahead, or behind if negative. Otherwise 0.
-    ERROR = 981, "Cluster clock error in ns" => "member_clock_error_seconds";
+    ERROR = 972, "Cluster clock error in ns" => "member_clock_error_seconds";
 }
 
 /// A value of the counter [`FAULT`]. The texts have no figures, because the error log stores equal
