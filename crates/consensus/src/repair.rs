@@ -151,6 +151,7 @@ impl Consensus {
             return;
         }
         if matches!(self.election, Election::Starting) {
+            ctx.cancel_cut_at_hole();
             ctx.record_doubtful_term();
         }
         let election = core::mem::replace(&mut self.election, Election::Halted);
@@ -294,6 +295,17 @@ impl Context {
     pub(crate) fn truncate(&mut self, position: Position) {
         self.holes.cuts += 1;
         self.out.archive(ArchiveAction::Truncate { position });
+    }
+
+    /// Cancels a stored truncation at a hole, which an earlier run has decided but not carried out
+    /// (R1). If the log still has all that the member had acknowledged, nothing is lost.
+    fn cancel_cut_at_hole(&mut self) {
+        let is_in_hole = |cut| self.holes.ranges.iter().any(|it| (it.from..it.to).contains(&cut));
+        let Some(loss) = self.loss.filter(|loss| loss.cut.is_some_and(is_in_hole)) else { return };
+        let is_whole = self.own_log() >= (loss.term, loss.acknowledged);
+        self.loss = (!is_whole).then_some(Loss { cut: None, ..loss });
+        self.counters.regains += u64::from(is_whole);
+        self.out.persist(self.loss.map_or(Persist::Regained, Persist::Loss));
     }
 
     /// If a hole reaches the end of the log, that end may lie within the last frame. A term record

@@ -122,6 +122,15 @@ impl Node {
         self.core.set_holes(now, &holes);
     }
 
+    /// The replay of the member's own log ends at a damaged entry. The core learns the cause only
+    /// after it has begun to close the log.
+    pub(crate) fn end_replay_at(&mut self, index: usize) {
+        let (now, closed) = (self.time(), ArchiveInput::ImageClosed { is_end_of_stream: true });
+        self.core.handle(now, Input::Archive(closed));
+        self.repair.noticed.insert(index);
+        self.report_holes();
+    }
+
     /// The pieces that `source` gives at once for the holes of this member.
     pub(crate) fn pieces_from<'a>(&'a self, source: &'a Self) -> impl Iterator<Item = Piece> + 'a {
         self.repair.noticed.iter().filter_map(|&from| {
@@ -233,15 +242,6 @@ impl Run<'_> {
         }
         self.node.report_holes();
         is_written
-    }
-
-    /// The replay of the member's own log ends at a damaged entry. The core learns the cause only
-    /// afterwards.
-    pub(crate) fn end_replay_at(&mut self, index: usize) {
-        let closed = ArchiveInput::ImageClosed { is_end_of_stream: true };
-        self.handle_and_tick(&Input::Archive(closed));
-        self.node.repair.noticed.insert(index);
-        self.node.report_holes();
     }
 }
 

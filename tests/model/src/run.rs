@@ -463,7 +463,7 @@ impl<'a> Run<'a> {
         let Some(&entry) = self.node.disk.log.get(next) else { return false };
         // Only a replay reads from the disk: the live log and a catch-up come from the leader.
         if self.node.disk.damaged.contains(&next) && self.node.core.status().log_end().is_some() {
-            self.end_replay_at(next);
+            self.node.end_replay_at(next);
             return true;
         }
         let position = position_of(next + 1);

@@ -138,6 +138,14 @@ fn damaged_entries_are_repaired_and_no_intact_committed_entry_is_deleted() {
 }
 
 #[test]
+fn a_single_member_with_damage_neither_stops_nor_deletes() {
+    let (_, report) =
+        run(Setup { members: 1, damages: 2, has_snapshots: true, ..Setup::new(3, 3) });
+    assert_eq!(report.verdict, Verdict::Exhausted);
+    assert!(report.states > 100, "{}", report.states);
+}
+
+#[test]
 fn the_check_fails_without_each_of_the_rules_for_holes() {
     let without = |rule, damages, terms, entries| {
         let setup = Setup { damages, has_give_ups: rule == "r6", ..Setup::new(terms, entries) };

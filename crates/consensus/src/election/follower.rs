@@ -14,7 +14,7 @@ use wire::time::Nanos;
 
 use super::join::{Join, advance_services};
 use super::replay::{Replay, ReplayProgress};
-use super::{Election, ElectionState, canvass, restart};
+use super::{Election, ElectionState, ballot, canvass, restart};
 use crate::context::Context;
 use crate::context::waits::{Pace, Wait, is_due, is_heartbeat_due};
 use crate::interface::action::ArchiveAction;
@@ -377,6 +377,10 @@ impl Follower {
             Step::Catchup { .. } => self.advance_catchup(ctx, timeout),
             Step::LogJoin(_) => self.advance_join(ctx, timeout),
             Step::Following if self.is_stuck(ctx) => restart(ctx),
+            Step::Repair if self.has_surplus(ctx) => {
+                ballot::force_election(ctx);
+                canvass::enter(ctx)
+            }
             Step::Repair | Step::Following => Election::Follower(self),
         }
     }
@@ -393,6 +397,15 @@ impl Follower {
         ctx.is_behind_leader()
             && self.last_progress + timeout <= ctx.mono()
             && !ctx.may_leader_give_way()
+    }
+
+    /// Whether damage has made this member's log longer than that of an idle leader, and the others
+    /// could elect a leader by themselves. No piece fills such a hole. The leader's message may be
+    /// an old one, so only a new term proves that the rest may be truncated (F1).
+    fn has_surplus(&self, ctx: &Context) -> bool {
+        self.leader_position < ctx.log.recorded
+            && self.last_progress + ctx.wait(Wait::StuckRecording) <= ctx.mono()
+            && ctx.has_leader_sound_quorum()
     }
 
     fn advance_replay(mut self, ctx: &mut Context) -> Election {

@@ -164,6 +164,12 @@ impl Context {
         self.reports().find(leads)
     }
 
+    /// Whether the followed leader reports that enough members for a quorum are sound.
+    pub(crate) fn has_leader_sound_quorum(&self) -> bool {
+        let count = self.leader_report().and_then(|it| usize::try_from(it.sound_count).ok());
+        count.is_some_and(|count| count >= self.config.quorum())
+    }
+
     fn condition_of(&self, member: &Member) -> MemberCondition {
         let Some(report) = self.report_of(member.id) else {
             let has_acknowledged = member.acknowledged_at.is_some_and(|at| self.is_recent(at));

@@ -3,8 +3,9 @@
 use consensus::repair::{Hole, RepairRule, may_give, may_take};
 use consensus::{
     ArchiveAction, ArchiveInput, Config, Consensus, ElectionState, Input, Loss, MemberId,
-    PeerAction, Persist, Recovery, Rules,
+    NewLeadershipTerm, PeerAction, PeerMessage, Persist, Recovery, Rules,
 };
+use wire::cluster::progress::{IN_SERVICE, ProgressReport, Rank, StallCause};
 use wire::position::Position;
 
 use crate::bench::{
@@ -45,6 +46,25 @@ fn damaged() -> Bench {
 fn meet_leader(bench: &mut Bench, base: i64) {
     for log_term in [3, 2] {
         bench.receive(new_leadership_term(&[(0, 0), (3, 64), (4, base)], 4, log_term));
+    }
+}
+
+/// The report of member 1 as the leader of term 3.
+fn report_of_leader(sound_count: i32) -> ProgressReport {
+    ProgressReport {
+        leadership_term_id: 3,
+        log_position: 128,
+        service_position: 128,
+        commit_wait_ns: 0,
+        redirect_count: 0,
+        member_id: 1,
+        cluster_id: 0,
+        leader_member_id: 1,
+        stall: StallCause::None,
+        rank: Rank::Fit,
+        flags: IN_SERVICE,
+        able_count: sound_count,
+        sound_count,
     }
 }
 
@@ -126,6 +146,26 @@ fn r4_under_a_leader_it_waits_without_a_timeout_and_acknowledges_nothing_from_th
     set_holes(&mut bench, &[]);
     meet_leader(&mut bench, 160);
     assert_eq!((bench.core.awaited_leader(), bench.core.terms().last()), (None, term(4)));
+}
+
+#[test]
+fn a_log_that_damage_has_made_longer_than_the_leaders_forces_an_election_if_a_quorum_is_sound() {
+    let forces_election = |leader_end, sound_count| {
+        let mut bench = start(3, &directory(), (128, 160));
+        let PeerMessage::NewLeadershipTerm(message) = new_leadership_term(&TABLE, 3, 3) else {
+            unreachable!()
+        };
+        let message = NewLeadershipTerm { log_position: Position(leader_end), ..message };
+        for _ in 0..60 {
+            bench.core.on_progress_report(&report_of_leader(sound_count), at(bench.ms));
+            bench.receive(PeerMessage::NewLeadershipTerm(message));
+            bench.tick(1_000);
+        }
+        assert_eq!(bench.archive(), []);
+        bench.core.candidate_term() > term(3)
+    };
+    assert!(forces_election(128, 2));
+    assert!(!forces_election(128, 1) && !forces_election(160, 2));
 }
 
 #[test]
@@ -215,6 +255,21 @@ fn a_member_with_a_stored_loss_waits_for_the_repair_too_and_still_does_not_vote(
     assert_eq!((bench.core.awaited_leader(), bench.archive()), (Some(ONE), vec![]));
     set_holes(&mut bench, &[]);
     assert_eq!(bench.core.loss(), loss);
+}
+
+#[test]
+fn a_stored_truncation_at_a_hole_is_not_carried_out() {
+    let started = |acknowledged| {
+        let loss = Loss { cut: Some(Position(96)), term: term(3), acknowledged };
+        let mut bench = start(3, &Recovery { loss: Some(loss), ..directory() }, (96, 128));
+        let first = bench.peers().remove(0);
+        assert_eq!(bench.archive(), []);
+        (first, votes(&bench.receive(request(TWO, 4, 3, 320))))
+    };
+    assert_eq!(started(Position(160)), (PeerAction::Persist(Persist::Regained), vec![true]));
+    // The record also has an earlier loss, from which the member has not recovered.
+    let loss = Loss { cut: None, term: term(3), acknowledged: Position(320) };
+    assert_eq!(started(Position(320)), (PeerAction::Persist(Persist::Loss(loss)), vec![]));
 }
 
 #[test]
