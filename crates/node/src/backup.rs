@@ -104,8 +104,25 @@ pub fn launch_once(
     ports: &Ports,
     now: Now,
 ) -> Result<Together, BackupLaunchError> {
+    launch_to_repair(config, backup, (timeout, &[]), report, ports, now)
+}
+
+/// Like [`launch_once`], for a copy with known damage: see [`ClusterBackup::with_damage`].
+///
+/// # Errors
+/// See [`BackupLaunchError`].
+#[doc(hidden)]
+pub fn launch_to_repair(
+    config: Config,
+    backup: cluster_backup::Config,
+    (timeout, damage): (Nanos, &[(i64, i64)]),
+    report: Report,
+    ports: &Ports,
+    now: Now,
+) -> Result<Together, BackupLaunchError> {
     let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
-    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup.once(timeout))]))
+    let backup = backup.once(timeout).with_damage(damage);
+    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup)]))
 }
 
 /// Refuses a second run before its driver starts, whose error would not name the directory.

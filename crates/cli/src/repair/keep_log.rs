@@ -4,11 +4,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use coracle::backup::{self, Directories, NeededHole};
 use coracle::cluster::directory::LOCK_FILE_NAME;
 use coracle::cluster::identity;
 use coracle::cluster::loss::LossFile;
 use coracle::cluster::membership::MembershipFile;
-use coracle::consensus::{KnownMemberships, LeadershipTermId, LogIdentity, MemberId};
+use coracle::consensus::{KnownMemberships, LeadershipTermId, LogIdentity, Loss, MemberId};
 use coracle::os::files::OsFiles;
 use coracle::runtime::files::Files;
 use coracle::wire::position::Position;
@@ -46,15 +47,29 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
              the log with the newest term, and for equal terms the one that ends last."
         ));
     }
-    output::report(format_args!(
-        "{}",
-        describe_possible_loss(directory, mark.member_id, &stored.known)
-    ));
+    let archive =
+        member.archive_directory.as_deref().ok_or("the archive's directory is unknown")?;
+    let own = Directories::new(directory.clone(), archive.to_path_buf());
+    let has_log = !matches!(log_end::read(directory, archive), Ok(None));
+    let hole = if has_log { backup::needed_hole(&own)? } else { None };
+    if let Some(hole) = &hole {
+        output::report(format_args!("{}", describe_hole(hole)?));
+    }
+    match describe_possible_loss(directory, mark.member_id, &stored.known) {
+        Some(text) => output::report(format_args!("{text}")),
+        None if hole.is_some() => {}
+        None => output::report(format_args!(
+            "member {} ({}) forms a quorum alone: nothing will be lost",
+            mark.member_id,
+            directory.display()
+        )),
+    }
     if !arguments.accept_loss {
         return Err("nothing was changed: repeat the command with --accept-loss".into());
     }
-    let archive =
-        member.archive_directory.as_deref().ok_or("the archive's directory is unknown")?;
+    if let Some(hole) = &hole {
+        cut_at(hole, &own, &files)?;
+    }
     let kept = keep_only_this_member(&files, (directory, archive), MemberId(mark.member_id))?;
     if let Some(identity) = kept {
         output::report(format_args!("identity   {identity}"));
@@ -62,6 +77,36 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     output::report(format_args!(
         "done: start this member with its directory. Start all others with empty directories."
     ));
+    Ok(())
+}
+
+/// Describes what a cut at the hole loses. Fails if the member could not start after one.
+fn describe_hole(hole: &NeededHole) -> Result<String, Failure> {
+    let (from, to, end) = (hole.range.start, hole.range.end, hole.log_end);
+    let advice = "Take that part from a backup first, which loses nothing: `coracle backup repair \
+                  BACKUP DIRECTORY`. If another member has it, start both instead";
+    if !hole.has_start || from == 0 {
+        let cause = "no snapshot is intact, so a cut would leave nothing to start from";
+        return Err(format!("the log has a hole from {from} to {to}, and {cause}. {advice}").into());
+    }
+    Ok(format!(
+        "This log has a hole from {from} to {to}, which no snapshot covers. It will be cut there:\n\
+         all messages from position {from} to {end} ({} bytes) will be lost, even if clients got \
+         answers.\n{advice}.",
+        end - from
+    ))
+}
+
+/// Stores the loss first. After a crash the member then does not go on with the shorter log under
+/// the old identity, and a second run gives it a new one.
+fn cut_at(hole: &NeededHole, own: &Directories, files: &Arc<dyn Files>) -> Result<(), Failure> {
+    identity::check_archive(files, &own.cluster, &own.archive)?;
+    let (terms, _) = log_end::read(&own.cluster, &own.archive)?.unwrap_or_default();
+    let term = LeadershipTermId(terms.iter().map(|(term, _)| *term).max().unwrap_or(0));
+    let loss = Loss { cut: None, term, acknowledged: Position(hole.log_end) };
+    LossFile::new(files, &own.cluster).store(&loss)?;
+    hole.cut(own)?;
+    output::report(format_args!("the log now ends at {}", hole.range.start));
     Ok(())
 }
 
@@ -101,8 +146,12 @@ fn has_lost_log_tail(files: &Arc<dyn Files>, directory: &Path) -> Result<bool, F
 }
 
 /// Describes what the cluster may lose. `own_id` is the member whose log is kept. `known` has the
-/// memberships that may be in force, as far as this member knows.
-fn describe_possible_loss(directory: &Path, own_id: i32, known: &KnownMemberships) -> String {
+/// memberships that may be in force, as far as this member knows. `None` if it is alone.
+fn describe_possible_loss(
+    directory: &Path,
+    own_id: i32,
+    known: &KnownMemberships,
+) -> Option<String> {
     let members = known.settled.iter().chain(&known.proposed).flat_map(|it| &it.seats);
     let mut others: Vec<i32> = members.map(|it| it.member.0).filter(|&id| id != own_id).collect();
     others.sort_unstable();
@@ -110,14 +159,14 @@ fn describe_possible_loss(directory: &Path, own_id: i32, known: &KnownMembership
     let others: Vec<String> = others.iter().map(ToString::to_string).collect();
     let directory = directory.display();
     if others.is_empty() {
-        return format!("member {own_id} ({directory}) forms a quorum alone: nothing will be lost");
+        return None;
     }
-    format!(
+    Some(format!(
         "The cluster will continue with the log of member {own_id} ({directory}).\n\
          Messages that only members {} have will be lost, even if they were committed and\n\
          clients got answers. Do not start those members with their old directories again.",
         others.join(", ")
-    )
+    ))
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
-//! `coracle backup`: keeps a copy of the log and the snapshots of a cluster, until it is asked to
-//! end or, with `--once`, until the copy is complete.
+//! `coracle backup`: keeps a copy of the log, the snapshots and the feed of a cluster, until it is
+//! asked to end or, with `--once`, until the copy is complete.
 
+mod repair;
 mod restore;
 mod time;
 mod verify;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use coracle::backup::Directories;
 use coracle::cluster::{cluster_backup, recording_log};
@@ -79,6 +80,8 @@ enum Command {
     Verify(verify::Arguments),
     /// Make the directory of a member from a copy, up to its end, a position or a time.
     Restore(restore::Arguments),
+    /// Close the holes of a stopped member, and put back files of its feed, from a copy.
+    Repair(repair::Arguments),
 }
 
 impl Arguments {
@@ -97,6 +100,9 @@ struct CopySelector {
     /// Directory of the copy's archive, if it is not `archive` beside the cluster directory.
     #[arg(long, value_name = "DIRECTORY")]
     archive: Option<PathBuf>,
+    /// Directory with the copy's folders feed-N, if a standby has set coracle.feed.dir.
+    #[arg(long, value_name = "DIRECTORY")]
+    feed: Option<PathBuf>,
 }
 
 impl CopySelector {
@@ -108,6 +114,7 @@ impl CopySelector {
             false => directories_of_node(&self.path)?,
         };
         directories.archive = self.archive.clone().unwrap_or(directories.archive);
+        directories.feed = self.feed.clone().or(directories.feed);
         Ok(directories)
     }
 }
@@ -125,6 +132,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(Command::Describe(arguments)) => return crate::inspect::describe::run(arguments),
         Some(Command::Verify(arguments)) => return verify::run(arguments),
         Some(Command::Restore(arguments)) => return restore::run(arguments),
+        Some(Command::Repair(arguments)) => return repair::run(arguments),
         None => {}
     }
     if arguments.properties.options {
@@ -141,40 +149,43 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let BackupConfiguration { mut config, backup, .. } = read;
     config.read_secrets(&os::read_only::read)?;
     let copy = Directories::new(backup.directory.clone(), config.archive.storage.directory.clone());
-    run_agent(arguments, config, backup)?;
-    if arguments.once {
-        return verify::after_single_copy(&copy);
-    }
-    output::report(format_args!("backup closed"));
-    Ok(())
-}
-
-/// Runs the backup until it ends by itself, or a signal asks it to end.
-fn run_agent(
-    arguments: &Arguments,
-    config: Config,
-    backup: cluster_backup::Config,
-) -> Result<(), Failure> {
-    // `true` means that the thread has sockets, so the idle strategy may block on them.
-    let strategy = config.idle.strategy(true);
     let stop = os::signal::termination()?;
     let _event_log = os::event_log::start(&config.events)?;
     let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
     os::permissions::follow_umask(&config.driver.directory.path, follows_umask);
     let _monitor = arguments.monitor.as_ref().map(|it| start_monitor(it, &config)).transpose()?;
+    let run = |damage: &[_]| run_agent(arguments, (config.clone(), backup.clone()), damage, &stop);
+    run(&[])?;
+    if arguments.once {
+        return verify::after_single_copy(&copy, run);
+    }
+    output::report(format_args!("backup closed"));
+    Ok(())
+}
+
+/// Runs the backup until it ends by itself, or a signal asks it to end. `damage` has the places
+/// that a single copy is to repair.
+fn run_agent(
+    arguments: &Arguments,
+    (config, backup): (Config, cluster_backup::Config),
+    damage: &[(i64, i64)],
+    stop: &AtomicBool,
+) -> Result<(), Failure> {
+    // `true` means that the thread has sockets, so the idle strategy may block on them.
+    let strategy = config.idle.strategy(true);
     let (ports, now) = (os::ports(None)?, os::clock::now());
     let directory = arguments.directory.as_ref().unwrap_or(&backup.directory).display();
     let started = format!("backup of {} in {directory}", backup.consensus_endpoints);
     let report = Box::new(|text: &str| output::report(format_args!("{text}")));
     let agent = if arguments.once {
         let timeout = Nanos::from_secs(arguments.timeout.into());
-        node::backup::launch_once(config, backup, timeout, report, &ports, now)?
+        node::backup::launch_to_repair(config, backup, (timeout, damage), report, &ports, now)?
     } else {
         node::backup::launch_with(config, backup, report, &ports, now)?
     };
     output::report(format_args!("{started}"));
     os::systemd::notify("READY=1");
-    match os::thread::run(Box::new(agent), strategy, &*ports.network, &stop) {
+    match os::thread::run(Box::new(agent), strategy, &*ports.network, stop) {
         // Acquire: pairs with the store of the signal handler.
         Halt::Terminated if arguments.once && stop.load(Ordering::Acquire) => {
             Err("interrupted: the copy may be incomplete, and the same command continues it".into())

@@ -68,6 +68,12 @@ impl Attempts {
         doubled(FIRST_PAUSE, self.error_count - 1).min(cool_down)
     }
 
+    /// Called before [`Self::on_error`] if the log has grown before its copy stopped. Members may
+    /// have holes at different places, so those that have failed may have the next part.
+    pub(super) fn on_progress(&mut self) {
+        (self.failed, self.has_tried_all, self.error_count) = (Vec::new(), false, 0);
+    }
+
     /// Called when the source has ended a complete copy, as each member does in an election.
     pub(super) const fn on_end_of_log(&mut self) {
         self.current = None;
@@ -102,7 +108,10 @@ impl Attempts {
 
     /// Whether further attempts would most likely end with `error` too.
     pub(super) const fn is_hopeless(&self, error: &BackupError) -> bool {
-        matches!(error, BackupError::Refused { .. }) || self.has_tried_all && self.error_count > 4
+        matches!(error, BackupError::Refused { .. } | BackupError::BeyondRepair(_))
+            || self.has_tried_all
+                && self.error_count > 4
+                && !matches!(error, BackupError::PieceLacking { .. })
     }
 }
 
@@ -135,6 +144,19 @@ mod tests {
         assert!(attempts.is_first_choice(&elected_again) && !attempts.has_tried_all());
         attempts.on_source(&leader);
         assert!(attempts.has_tried_all());
+    }
+
+    #[test]
+    fn a_member_that_has_failed_is_tried_again_once_another_has_given_more_of_the_log() {
+        let (leader, follower) = (source(0, &[]).unwrap(), source(1, &[]).unwrap());
+        let mut attempts = Attempts::default();
+        for (source, other) in [(&leader, &follower), (&follower, &leader)].repeat(4) {
+            attempts.on_source(source);
+            attempts.on_progress();
+            attempts.on_error(&BackupError::LogEnded, COOL_DOWN);
+            assert!(attempts.rank(other) > attempts.rank(source));
+        }
+        assert!(!attempts.is_hopeless(&BackupError::LogEnded));
     }
 
     #[test]

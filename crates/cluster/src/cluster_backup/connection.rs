@@ -7,6 +7,7 @@ use runtime::Now;
 use wire::position::Position;
 
 use super::Config;
+use super::damage::LogRepair;
 use super::log_copy::{CopiedLog, LogCopy};
 use super::source_end::SourceEnd;
 use crate::snapshots::remote::{BackupError, SnapshotCopies, Source, SourceArchive};
@@ -20,6 +21,11 @@ pub(super) struct SourceConnection {
     pub(super) log: LogCopy,
     pub(super) snapshots: SnapshotCopies,
     pub(super) end: SourceEnd,
+    pub(super) repair: LogRepair,
+    /// Where the copy of the log has ended when it became active, and in the last pass.
+    pub(super) copied: Option<(Position, Position)>,
+    /// Whether a round has ended since the connection began.
+    pub(super) has_caught_up: bool,
     /// Whether the copy has been complete since the connection began.
     pub(super) was_complete: bool,
 }
@@ -57,6 +63,10 @@ impl SourceConnection {
             return Err(error.into());
         }
         log.poll((local, remote), source, config, handle, now)?;
-        log.copied(handle)
+        let copied = log.copied(handle)?;
+        if let Some(CopiedLog { end, .. }) = copied {
+            self.copied.get_or_insert((end, end)).1 = end;
+        }
+        Ok(copied)
     }
 }

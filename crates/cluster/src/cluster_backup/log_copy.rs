@@ -4,8 +4,8 @@
 //! the copy never has messages that a later leader could replace.
 
 use archive_client::{
-    ArchiveClient, Recording, RecordingSignalEvent, ReplayParameters, ReplaySession, Request,
-    RequestError, SourceLocation,
+    ArchiveClient, Holes, Recording, RecordingSignalEvent, ReplayParameters, ReplaySession,
+    Request, RequestError, SourceLocation,
 };
 use client::Handle;
 use consensus::{RecordingId, TermRecord};
@@ -25,14 +25,36 @@ const COPIES_MAX: usize = 256;
 /// Number of bytes at the base of a term that are read to find its first entry, which may follow
 /// padding.
 const TERM_START_LENGTH: i64 = 1_024;
+/// An archive of Aeron or of an earlier version never names its holes.
+const HOLES_TIMEOUT: Nanos = Nanos::from_secs(1);
+/// The archive extends a recording only once it has set the truncated bytes aside.
+const TRUNCATION_PAUSE: Nanos = Nanos::from_millis(200);
 
 /// Copies the log. First looks for an earlier copy, to continue it.
 pub(super) struct LogCopy {
     state: State,
-    /// Whether to begin a new recording if the earlier copy cannot be continued. A copy cannot be
-    /// continued once the member has deleted the part of the log that follows the copy.
-    may_start_new_copy: bool,
+    restart: Restart,
     known: KnownTerms,
+    /// The holes of the member's log, if it was asked for them.
+    their_holes: Vec<(Position, Position)>,
+}
+
+/// When a new recording takes the place of the earlier copy.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Restart {
+    /// If the member has deleted the part of the log that follows the copy.
+    pub(super) after_purge: bool,
+    /// If the member has a hole there, and a snapshot after it.
+    pub(super) after_hole: bool,
+    /// If the earlier copy is this one, which no member can repair.
+    pub(super) damaged: Option<RecordingId>,
+}
+
+/// Where a copy goes on.
+enum Continuation {
+    Extend(Box<Recording>),
+    /// Begins a new recording at this position, or else where the member's log begins.
+    Begin(Option<Position>),
 }
 
 /// What a backup knows about the terms of its copy. If the log has no identity, only this
@@ -46,18 +68,28 @@ pub(super) struct KnownTerms {
     /// The term of the last source, and the session id of the leader's publication of the log in
     /// that term. A driver draws this id at random.
     pub(super) session: Option<(TermRecord, SessionId)>,
+    /// Whether the copy has a hole and an identity. The identity then replaces a comparison for
+    /// which the copy would have to be read.
+    pub(super) is_unreadable: bool,
 }
 
 enum State {
+    /// Asks the member for the holes of its log, until this time.
+    Holes(Request<Holes>, Nanos),
     /// Looks for a copy that an earlier run has left.
     Find(Request<Vec<Recording>>),
     /// Stops the earlier copy, which is still active.
     Stop(Request<bool>),
-    /// Waits until this time, and then looks for the stopped copy.
+    /// Waits until this time, and then looks for a stopped copy.
     FindAgainAt(Nanos),
     /// Asks the member for the descriptor of its log, to check whether the earlier copy can be
     /// continued.
     Describe(Option<Box<Recording>>, Request<Option<Recording>>),
+    /// The last frames of the earlier copy are damaged, so that its end is unknown. Pieces could
+    /// reach beyond the commit position, so the copy is cut at that hole, if the member has the log
+    /// from there on. The archive keeps the bytes until the copy has grown again.
+    OpenEnd(Box<(Recording, Recording)>, Request<Holes>),
+    Truncate(Request<i64>),
     /// Reads the earlier copy where the last term of the member begins. The second recording is the
     /// member's.
     CompareTerm(Box<(Recording, Recording, TermScan)>),
@@ -92,13 +124,16 @@ pub(super) struct CopiedLog {
 }
 
 impl LogCopy {
+    /// `holes` is the request for those of the member's log. Only a copy that keeps failing asks.
     pub(super) fn new(
-        archive: &mut ArchiveClient,
-        config: &Config,
-        may_start_new_copy: bool,
+        holes: Option<Request<Holes>>,
+        restart: Restart,
         known: KnownTerms,
+        now: Now,
     ) -> Self {
-        Self { state: State::Find(find_copies(archive, config)), may_start_new_copy, known }
+        let ask = |request| State::Holes(request, now.mono + HOLES_TIMEOUT);
+        let state = holes.map_or(State::FindAgainAt(now.mono), ask);
+        Self { state, restart, known, their_holes: Vec::new() }
     }
 
     /// See [`KnownTerms::session`].
@@ -145,44 +180,58 @@ impl LogCopy {
         now: Now,
     ) -> Result<(), BackupError> {
         let next = match &mut self.state {
-            State::Find(request) => match local.take(*request).transpose()? {
-                None => return Ok(()),
-                Some(mut recordings) => match recordings.pop() {
-                    Some(Recording { id, stop_position: None, .. }) => {
+            State::Holes(request, deadline) => {
+                let answer = remote.take(*request);
+                if answer.is_none() && now.mono < *deadline {
+                    return Ok(());
+                }
+                self.their_holes = answer.and_then(Result::ok).unwrap_or_default().ranges;
+                State::FindAgainAt(now.mono)
+            }
+            State::Find(request) => {
+                match local.take(*request).transpose()?.map(|mut it| it.pop()) {
+                    None => return Ok(()),
+                    Some(Some(Recording { id, stop_position: None, .. })) => {
                         State::Stop(local.stop_recording_by_identity(id))
                     }
-                    earlier => {
-                        State::Describe(earlier.map(Box::new), remote.list_recording(source.log.0))
+                    Some(it) => {
+                        State::Describe(it.map(Box::new), remote.list_recording(source.log.0))
                     }
-                },
-            },
-            State::Describe(earlier, request) => {
-                let Some(theirs) = remote.take(*request).transpose()? else { return Ok(()) };
-                let (earlier, theirs) = (earlier.take(), theirs.ok_or(LogFault::NoRecording)?);
-                let compared = earlier.as_deref().map(|it| self.known.check(it, &theirs, source));
-                if let (Some(range), Some(ours)) = (compared.transpose()?.flatten(), &earlier) {
-                    let scan = TermScan::begin(local, RecordingId(ours.id), range, now);
-                    State::CompareTerm(Box::new((Recording::clone(ours), theirs, scan)))
-                } else {
-                    let earlier = self.accept(earlier.map(|it| *it), &theirs, source)?;
-                    start((local, remote), earlier, source, config, handle, now)?
                 }
             }
+            State::Describe(earlier, request) => {
+                let Some(theirs) = remote.take(*request).transpose()? else { return Ok(()) };
+                let logs = (earlier.take().map(|it| *it), theirs.ok_or(LogFault::NoRecording)?);
+                self.compare((local, remote), logs, source, (config, handle), now)?
+            }
+            State::OpenEnd(logs, request) => {
+                let Some(holes) = local.take(*request).transpose()? else { return Ok(()) };
+                let (ours, theirs) = (**logs).clone();
+                match holes.ranges.last().filter(|_| holes.unsearched.is_none()) {
+                    None => State::FindAgainAt(now.mono + POLL_INTERVAL),
+                    Some(&(from, _)) if from >= theirs.start_position => {
+                        State::Truncate(local.truncate_recording(ours.id, from))
+                    }
+                    Some(&(from, _)) => {
+                        let mut intact = ours;
+                        intact.stop_position = Some(from);
+                        let next = self.accept(Some(intact), &theirs, source)?;
+                        start((local, remote), next, source, config, handle, now)?
+                    }
+                }
+            }
+            State::Truncate(request) => match local.take(*request).transpose()? {
+                None => return Ok(()),
+                Some(_) => State::FindAgainAt(now.mono + TRUNCATION_PAUSE),
+            },
             State::CompareTerm(comparison) => {
                 let (ours, theirs, scan) = &mut **comparison;
-                match scan.poll(local, handle, now) {
-                    Ok(None) => return Ok(()),
-                    Ok(Some(_)) => {}
-                    // The archive refuses the replay: no frame of the copy begins there.
-                    Err(BackupError::Request(RequestError::Refused { .. })) => {
-                        return Err(source.different_term().into());
-                    }
-                    Err(error) => return Err(error),
+                if !compare_term(scan, (local, handle), (theirs, source), now)? {
+                    return Ok(());
                 }
-                check_first_entry(scan.first_entry(), theirs, source)?;
                 let (ours, theirs) = (ours.clone(), theirs.clone());
-                let earlier = self.accept(Some(ours), &theirs, source)?;
-                start((local, remote), earlier, source, config, handle, now)?
+                let next = self.accept(Some(ours), &theirs, source)?;
+                start((local, remote), next, source, config, handle, now)?
             }
             State::Stop(request) => match local.take(*request).transpose()? {
                 None => return Ok(()),
@@ -190,42 +239,87 @@ impl LogCopy {
             },
             State::FindAgainAt(at) if now.mono < *at => return Ok(()),
             State::FindAgainAt(_) => State::Find(find_copies(local, config)),
-            State::Starting(starting) => {
-                if let Some(request) = starting.replay
-                    && remote.take(request).transpose()?.is_some()
-                {
-                    starting.replay = None;
-                }
-                let Some(started) = starting.recording.poll(local, handle, now)? else {
-                    return Ok(());
-                };
-                let StartedRecording { recording_id, position, counter } = started;
-                let start = starting.start.unwrap_or(position);
-                let channel = std::mem::take(&mut starting.channel);
-                State::Active(Box::new(Active { recording_id, counter, channel, start }))
-            }
+            State::Starting(starting) => match starting.poll((local, remote), handle, now)? {
+                None => return Ok(()),
+                Some(active) => State::Active(Box::new(active)),
+            },
             State::Active(_) => return Ok(()),
         };
         self.state = next;
         Ok(())
     }
 
-    /// Accepts `theirs`, the log of the member, as the continuation of the `earlier` copy. Returns
-    /// the copy to extend; `None` to begin a new one.
+    /// Begins to compare the earlier copy with the log of the member.
+    fn compare(
+        &mut self,
+        (local, remote): (&mut ArchiveClient, &mut ArchiveClient),
+        (earlier, theirs): (Option<Recording>, Recording),
+        source: &Source,
+        (config, handle): (&Config, &Handle),
+        now: Now,
+    ) -> Result<State, BackupError> {
+        if let Some(ours) = &earlier {
+            let range = self.known.check(ours, &theirs, source)?;
+            if ours.stop_timestamp_ms.is_none() {
+                return Ok(State::OpenEnd(Box::new((ours.clone(), theirs)), local.holes(ours.id)));
+            } else if let Some(range) = range {
+                let scan = TermScan::begin(local, RecordingId(ours.id), range, now);
+                return Ok(State::CompareTerm(Box::new((ours.clone(), theirs, scan))));
+            }
+        }
+        let next = self.accept(earlier, &theirs, source)?;
+        start((local, remote), next, source, config, handle, now)
+    }
+
+    /// Accepts `theirs`, the log of the member, as the continuation of the `earlier` copy.
     fn accept(
         &mut self,
         earlier: Option<Recording>,
         theirs: &Recording,
         source: &Source,
-    ) -> Result<Option<Recording>, BackupError> {
-        let start = theirs.start_position;
-        let gap_from = earlier.as_ref().map(end_of).filter(|&end| end < start);
-        if let (Some(end), false) = (gap_from, self.may_start_new_copy) {
-            let member = source.member.id.0;
-            return Err(BackupError::Purged { member, start: start.0, end: end.0 });
-        }
+    ) -> Result<Continuation, BackupError> {
+        let (start, member) = (theirs.start_position, source.member.id.0);
+        let snapshot = source.snapshot_position().filter(|&position| position > start);
+        let end = earlier.as_ref().map_or(start, end_of);
+        let hole_ahead = self.their_holes.iter().find(|(_, to)| end < *to);
+        let continuation = match (earlier, hole_ahead) {
+            (Some(copy), _) if self.restart.damaged == Some(RecordingId(copy.id)) => {
+                Continuation::Begin(snapshot)
+            }
+            _ if end < start && self.restart.after_purge => Continuation::Begin(None),
+            _ if end < start => {
+                return Err(BackupError::Purged { member, start: start.0, end: end.0 });
+            }
+            (_, Some(&(_, to))) if self.restart.after_hole && Some(to) <= snapshot => {
+                Continuation::Begin(snapshot)
+            }
+            (_, Some(&(from, _))) if from <= end => {
+                return Err(BackupError::SourceHole { member, position: from.0 });
+            }
+            (Some(copy), _) => Continuation::Extend(Box::new(copy)),
+            (None, _) => Continuation::Begin(None),
+        };
         self.known.session = Some((source.last_term, theirs.session_id));
-        Ok(earlier.filter(|_| gap_from.is_none()))
+        Ok(continuation)
+    }
+}
+
+impl Starting {
+    fn poll(
+        &mut self,
+        (local, remote): (&mut ArchiveClient, &mut ArchiveClient),
+        handle: &Handle,
+        now: Now,
+    ) -> Result<Option<Active>, BackupError> {
+        if let Some(request) = self.replay
+            && remote.take(request).transpose()?.is_some()
+        {
+            self.replay = None;
+        }
+        let Some(started) = self.recording.poll(local, handle, now)? else { return Ok(None) };
+        let StartedRecording { recording_id, position, counter } = started;
+        let (start, channel) = (self.start.unwrap_or(position), std::mem::take(&mut self.channel));
+        Ok(Some(Active { recording_id, counter, channel, start }))
     }
 }
 
@@ -243,6 +337,9 @@ impl KnownTerms {
             check_first_entry(FirstEntry::Term(term, session_id), theirs, source)?;
             return Ok(None);
         }
+        if self.is_unreadable {
+            return Ok(None);
+        }
         if term.base < ours.start_position {
             // The recorded copy begins at or before a snapshot, whose term is recorded too. So no
             // later term can begin before the copy.
@@ -254,6 +351,24 @@ impl KnownTerms {
         }
         Ok((term.base < end)
             .then(|| (term.base, end.min(Position(term.base.0 + TERM_START_LENGTH)))))
+    }
+}
+
+/// Returns true once `scan` has shown that the copy has the member's last term.
+fn compare_term(
+    scan: &mut TermScan,
+    (local, handle): (&mut ArchiveClient, &Handle),
+    (theirs, source): (&Recording, &Source),
+    now: Now,
+) -> Result<bool, BackupError> {
+    match scan.poll(local, handle, now) {
+        Ok(None) => Ok(false),
+        Ok(Some(_)) => check_first_entry(scan.first_entry(), theirs, source).map(|()| true),
+        // The archive refuses the replay: no frame of the copy begins there.
+        Err(BackupError::Request(RequestError::Refused { .. })) => {
+            Err(source.different_term().into())
+        }
+        Err(error) => Err(error),
     }
 }
 
@@ -288,7 +403,7 @@ pub(super) fn find_copies(archive: &mut ArchiveClient, config: &Config) -> Reque
 /// replay. Continues an earlier copy at its end.
 fn start(
     (local, remote): (&mut ArchiveClient, &mut ArchiveClient),
-    earlier: Option<Recording>,
+    continuation: Continuation,
     source: &Source,
     config: &Config,
     handle: &Handle,
@@ -300,13 +415,17 @@ fn start(
     // With `rejoin=false`, the driver does not add the stream again after its image has ended.
     let channel = replayed.clone().with(key::REJOIN, false).to_string();
     let (stream_id, remote_location) = (StreamId(config.log_stream_id), SourceLocation::Remote);
+    let (earlier, position) = match continuation {
+        Continuation::Extend(copy) => (Some((copy.id, copy.start_position)), copy.stop_position),
+        Continuation::Begin(position) => (None, position),
+    };
     // The last argument is `auto_stop`: the archive's subscription ends with the replay.
-    let request = match &earlier {
-        Some(copy) => local.extend_recording(copy.id, &channel, stream_id, remote_location, true),
+    let request = match earlier {
+        Some((id, _)) => local.extend_recording(id, &channel, stream_id, remote_location, true),
         None => local.start_recording(&channel, stream_id, remote_location, true),
     };
     let parameters = ReplayParameters {
-        position: earlier.as_ref().and_then(|copy| copy.stop_position),
+        position,
         bounding_counter: Some(source.commit_position),
         ..ReplayParameters::default()
     };
@@ -315,6 +434,6 @@ fn start(
         recording: PendingRecording::new(request, now),
         replay: Some(replay),
         channel,
-        start: earlier.map(|copy| copy.start_position),
+        start: earlier.map(|(_, start)| start),
     })))
 }

@@ -8,6 +8,7 @@
 //! backup -- query --> member             where are your log and your newest snapshot?
 //! archive of the member -- snapshots --> archive of the backup, by replication
 //! archive of the member -- log --------> archive of the backup, up to the commit position
+//! container of a member -- files ------> directory of the backup: the feed that a snapshot names
 //! ```
 //! The copy of the log follows the cluster all the time, from its leader if possible. Queries for
 //! new snapshots are repeated after [`Config::interval`]. If a copy fails, the backup takes another
@@ -17,7 +18,12 @@
 //! [`ClusterBackup::with_services`], and docs/operating/backup.md.
 
 mod attempts;
+mod completion;
 mod connection;
+mod damage;
+mod file_lists;
+mod file_requests;
+mod files;
 mod gauges;
 mod log_copy;
 mod member_list;
@@ -25,6 +31,7 @@ mod ownership;
 mod plan;
 mod pruning;
 mod recording_log_sync;
+mod replay;
 mod round;
 mod running;
 mod search;
@@ -37,10 +44,11 @@ use std::path::{Path, PathBuf};
 
 use archive_client::{ArchiveClient, NoCredentials};
 use client::{Client, FragmentAssembler, Pending, Subscription};
+use consensus::{RecordingId, newest_snapshot};
 use runtime::event_log::EventLog;
 use runtime::files::Files;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
-use wire::position::StreamId;
+use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, UriError, key};
 
 use crate::features::queries::standby::{Admission, StandbyQueries};
@@ -204,6 +212,9 @@ pub struct ClusterBackup {
     admission: Option<Admission>,
     /// See [`ClusterBackup::once`].
     single_copy_timeout: Option<Nanos>,
+    /// See [`ClusterBackup::with_damage`].
+    suspects: Vec<(RecordingId, Option<Position>)>,
+    ports: Ports,
     stage: Stage,
 }
 
@@ -281,6 +292,8 @@ pub fn launch(
         services: None,
         admission: None,
         single_copy_timeout: None,
+        suspects: Vec::new(),
+        ports: ports.clone(),
         stage: Stage::ConnectingToDriver(Box::new((connecting, startup))),
     })
 }
@@ -323,6 +336,16 @@ impl ClusterBackup {
     #[must_use]
     pub const fn once(mut self, timeout: Nanos) -> Self {
         self.single_copy_timeout = Some(timeout);
+        self
+    }
+
+    /// Names recordings of the copy, each with a position at which it is damaged, so that the
+    /// backup repairs them before it calls the copy complete.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_damage(mut self, places: &[(i64, i64)]) -> Self {
+        let suspect = |&(id, position)| (RecordingId(id), Some(Position(position)));
+        self.suspects = places.iter().map(suspect).collect();
         self
     }
 
@@ -373,12 +396,24 @@ impl ClusterBackup {
             client,
             startup,
             replies: Some(replies),
-            archive: Some(mut archive),
+            archive: Some(archive),
             ..
         } = *stage
         else {
             return Err(Halt::Terminated);
         };
+        let mut running = self.running(startup, (client, archive, replies), now);
+        running.want_files();
+        self.stage = Stage::Running(Box::new(running));
+        Ok(Work::done(1))
+    }
+
+    fn running(
+        &mut self,
+        startup: StartupContext,
+        (client, mut archive, replies): (Client, ArchiveClient, Subscription),
+        now: Now,
+    ) -> Running {
         let StartupContext {
             members,
             recording_log,
@@ -391,7 +426,18 @@ impl ClusterBackup {
         let earlier_copies = Some(log_copy::find_copies(&mut archive, &self.config));
         let gauges = gauges::initial_counters(&client.handle(), self.config.cluster_id);
         let feed = self.services.clone().map(|options| ServiceFeed::new(options, &client.handle()));
-        self.stage = Stage::Running(Box::new(Running {
+        // A service that loads a damaged snapshot would end the standby, at each start.
+        let count = self.services.as_ref().map(|options| options.service_count);
+        let loaded = count.and_then(|count| newest_snapshot(&recording_log.snapshots(), count));
+        let parts = recording_log.snapshots().into_iter();
+        let parts =
+            parts.filter(|it| loaded.as_ref().is_some_and(|set| set.position == it.position));
+        self.suspects.extend(parts.map(|entry| (entry.recording_id, None)));
+        Running {
+            files: files::SnapshotFiles::new(&self.ports, feed.is_some()),
+            lacks_files: true,
+            damage: damage::Damage::new(std::mem::take(&mut self.suspects)),
+            completion: completion::Completion::default(),
             queries: self.admission.take().map(|it| StandbyQueries::new(&client.handle(), it)),
             config: self.config.clone(),
             archive_config: self.archive_config.clone(),
@@ -421,8 +467,7 @@ impl ClusterBackup {
             pruning: pruning::Pruning::default(),
             attempts: attempts::Attempts::default(),
             next_stop_check: now.mono,
-        }));
-        Ok(Work::done(1))
+        }
     }
 }
 

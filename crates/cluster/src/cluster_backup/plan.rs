@@ -1,8 +1,9 @@
 //! Decides what a backup has to copy. Does no I/O.
 
-use consensus::{SnapshotEntry, TermRecord};
+use consensus::{RecordingId, SnapshotEntry, TermRecord};
 use wire::position::Position;
 
+use super::pruning::MODULE_SERVICE_ID;
 use crate::snapshots::remote::{Snapshot, Source, SourceError};
 
 impl Source {
@@ -62,13 +63,17 @@ impl Source {
         self.snapshots.iter().filter(is_missing).copied().collect()
     }
 
+    /// The position of the member's newest snapshot.
+    pub(super) fn snapshot_position(&self) -> Option<Position> {
+        self.snapshots.iter().map(|it| it.entry.position).max()
+    }
+
     /// Whether a copy of the log that ends at `end` has the beginning of the last term, and reaches
     /// the newest snapshot. A member cannot start from a snapshot that lies beyond the end of its
     /// log.
     pub(super) fn is_covered_by(&self, end: Position) -> bool {
-        let newest = self.snapshots.iter().map(|it| it.entry.position).max();
-        // Without a snapshot `newest` is `None`, which is less than any `Some`.
-        Some(end) >= newest && end > self.last_term.base
+        // `None` is less than any `Some`.
+        Some(end) >= self.snapshot_position() && end > self.last_term.base
     }
 }
 
@@ -97,9 +102,25 @@ pub(super) fn new_terms(
     terms
 }
 
+/// The recordings of the snapshots that have a hole, and that the copy can do without: it has an
+/// intact snapshot from which its log, which begins at `log_start`, continues.
+pub(super) fn dispensable_snapshots(
+    entries: &[SnapshotEntry],
+    has_hole: impl Fn(RecordingId) -> bool,
+    log_start: Position,
+) -> Vec<RecordingId> {
+    let is_damaged = |entry: &&SnapshotEntry| {
+        entries.iter().any(|it| it.position == entry.position && has_hole(it.recording_id))
+    };
+    let has_intact = entries.iter().any(|it| {
+        it.service_id == MODULE_SERVICE_ID && it.position >= log_start && !is_damaged(&it)
+    });
+    entries.iter().filter(|it| has_intact && is_damaged(it)).map(|it| it.recording_id).collect()
+}
+
 #[cfg(test)]
 pub(super) mod tests {
-    use consensus::{LeadershipTermId, RecordingId};
+    use consensus::LeadershipTermId;
     use wire::cluster::backup::{BackupResponse, Snapshot as Row};
 
     use super::*;
@@ -163,6 +184,20 @@ pub(super) mod tests {
         assert!(source.missing_snapshots(&copied).is_empty());
         let older = SnapshotEntry { position: Position(320), ..copied[0] };
         assert_eq!(source.missing_snapshots(&[older]), source.snapshots);
+    }
+
+    #[test]
+    fn a_damaged_snapshot_is_given_up_only_for_an_intact_one_that_the_log_continues() {
+        let rows = [row(320, 0), row(320, -1), row(640, 0), row(640, -1)];
+        let entries = source(1, &rows).unwrap().snapshots.into_iter().zip(0..);
+        let entries: Vec<_> = entries
+            .map(|(it, id)| SnapshotEntry { recording_id: RecordingId(id), ..it.entry })
+            .collect();
+        let given_up = |holes: &[i64], start| {
+            dispensable_snapshots(&entries, |id| holes.contains(&id.0), Position(start))
+        };
+        assert_eq!(given_up(&[2], 320), [RecordingId(2), RecordingId(3)]);
+        assert_eq!([given_up(&[2], 352), given_up(&[1, 2], 0), given_up(&[], 0)], [[]; 3]);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::files::recording_log::RecordingLog;
 const RECORDINGS_MAX: usize = 256;
 /// Service id of the consensus module's part of a snapshot. A snapshot counts as complete if
 /// `recording.log` has this part.
-const MODULE_SERVICE_ID: i32 = -1;
+pub(super) const MODULE_SERVICE_ID: i32 = -1;
 
 /// One round of deletions. Errors of the archive are ignored: the next round tries again.
 #[derive(Default)]
@@ -29,11 +29,16 @@ pub(super) struct Pruning {
 }
 
 /// What one round may delete.
-#[derive(Clone, Copy)]
 pub(super) struct Scope {
     pub(super) log_stream: StreamId,
+    /// Whether to delete the copies of the log that a newer one has replaced.
+    pub(super) deletes_logs: bool,
     /// Whether to delete the recordings of snapshots that `recording.log` does not list as valid.
     pub(super) deletes_snapshots: bool,
+    /// Recordings with holes. Those of snapshots that are no longer listed are deleted in any case.
+    pub(super) damaged: Vec<RecordingId>,
+    /// Position of the oldest snapshot that stays; 0 if all do.
+    pub(super) oldest_snapshot: Position,
     /// The log from this position on must be kept.
     pub(super) log_start: Position,
 }
@@ -52,15 +57,15 @@ impl Pruning {
     /// Call this only while all changes of `recording_log` are durable.
     pub(super) fn poll(&mut self, archive: &mut ArchiveClient, recording_log: &RecordingLog) {
         self.deletions.retain(|request| archive.take(*request).is_none());
-        let Some((request, scope)) = self.listing else { return };
-        let Some(answer) = archive.take(request) else { return };
-        self.listing = None;
+        let Some(answer) = self.listing.as_ref().and_then(|it| archive.take(it.0)) else { return };
+        let Some((_, scope)) = self.listing.take() else { return };
         let Some(log) = recording_log.recording_id() else { return };
         for recording in answer.unwrap_or_default() {
             let id = RecordingId(recording.id);
             let is_obsolete = match recording.stream_id == scope.log_stream {
-                true => id < log,
-                false => scope.deletes_snapshots && !recording_log.has_snapshot(id),
+                true => scope.deletes_logs && id < log,
+                false if recording_log.has_snapshot(id) => false,
+                false => scope.deletes_snapshots || scope.damaged.contains(&id),
             };
             if is_obsolete && recording.stop_position.is_some() {
                 self.deletions.push(archive.purge_recording(id.0));
@@ -88,7 +93,8 @@ pub(super) fn invalidate_old_snapshots(
     Ok(oldest)
 }
 
-fn oldest_kept(entries: &[SnapshotEntry], keep: usize) -> Position {
+/// 0 if there are fewer than `keep` snapshots.
+pub(super) fn oldest_kept(entries: &[SnapshotEntry], keep: usize) -> Position {
     let complete = entries.iter().filter(|entry| entry.service_id == MODULE_SERVICE_ID);
     let mut positions: Vec<Position> = complete.map(|entry| entry.position).collect();
     positions.sort_unstable();

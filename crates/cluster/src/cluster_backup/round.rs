@@ -1,17 +1,16 @@
 //! The work of a backup after each reply of its source: copies the missing snapshots and the log,
-//! records them in `recording.log`, and reports the copy as complete once all of that is durable.
+//! records them in `recording.log`, and waits until all of that is durable.
 
 use consensus::{LeadershipTermId, SnapshotEntry, TermRecord};
 use runtime::{Nanos, Now};
 use wire::counters::table::backup as rows;
-use wire::position::{Position, StreamId};
+use wire::position::Position;
 
+use super::files::FileState;
 use super::gauges::State;
 use super::log_copy::CopiedLog;
-use super::plan::new_terms;
-use super::pruning::{self, Scope};
+use super::plan::{dispensable_snapshots, new_terms};
 use super::running::{Phase, Running};
-use super::service_feed::ServiceFeed;
 use super::term_scan::TermScan;
 use crate::snapshots::remote::{BackupError, SnapshotCopies};
 
@@ -26,15 +25,6 @@ pub(super) struct Progress {
     advanced_at: Nanos,
     /// When to record the terms in the copied log, even if the copy is not complete.
     next_scan: Nanos,
-}
-
-/// A complete copy whose entries in `recording.log` may not be durable yet.
-pub(super) struct Completion {
-    end: Position,
-    /// Position of the snapshot that this round has copied.
-    snapshot: Option<Position>,
-    /// What may be deleted afterwards.
-    pruning: Option<Scope>,
 }
 
 impl Progress {
@@ -63,7 +53,7 @@ impl Progress {
 
 impl Running {
     pub(super) fn begin_copy(&mut self, now: Now) {
-        self.phase = Phase::Copy(Progress::new(now));
+        (self.phase, self.completion.scope) = (Phase::Copy(Progress::new(now)), None);
         self.set_state(State::Copy);
     }
 
@@ -90,8 +80,19 @@ impl Running {
         // archive ends a replication that makes no progress.
         let must_advance = are_snapshots_copied && !is_complete;
         progress.check(Some(copied.end), must_advance, config.progress_timeout, now)?;
+        let is_scan_due = now.mono >= progress.next_scan;
+        self.want_files();
+        let is_complete = is_complete && !self.holds_snapshot(copied);
+        let Self { connection: Some(connection), phase: Phase::Copy(progress), damage, .. } = self
+        else {
+            return Ok(());
+        };
+        // A term may begin in a hole, so a scan waits while the hole may still be closed.
+        let awaits_repair = damage.has_hole(copied.recording_id)
+            && !(damage.beyond_repair == Some(copied.recording_id)
+                && connection.repair.knows_holes());
         // recording.log names the old log until the new one is complete.
-        if !is_complete && (now.mono < progress.next_scan || replaces_log) {
+        if awaits_repair || !is_complete && (!is_scan_due || replaces_log) {
             return Ok(());
         }
         progress.next_scan = now.mono + SCAN_INTERVAL;
@@ -100,8 +101,8 @@ impl Running {
         let last_base = self.recording_log.terms().iter().map(|record| record.base).max();
         let scanned_position = self.scanned_position.or(last_base).filter(|_| !replaces_log);
         let start = scanned_position.unwrap_or(copied.start).max(copied.start);
-        if start < copied.end {
-            let range = (start, copied.end);
+        let range = connection.repair.readable_part((start, copied.end));
+        if range.0 < range.1 {
             let scan = TermScan::begin(&mut self.archive, copied.recording_id, range, now);
             self.phase = Phase::Scan(Box::new(scan));
         } else if is_complete {
@@ -124,8 +125,8 @@ impl Running {
         let stored = self.members.update(&connection.source.members);
         self.check_member_list(stored, now);
         self.recording_log_sync.on_change();
-        let replaces_log = self.replaces_log(log);
-        if replaces_log {
+        let holds_snapshot = self.holds_snapshot(log);
+        if self.replaces_log(log) {
             self.remove_old_log_entries(log)?;
         }
         let connection = self.connection.as_mut().ok_or(BackupError::LogEnded)?;
@@ -139,7 +140,7 @@ impl Running {
             self.recording_log.append_term(log.recording_id, term, base, gap_from, timestamp)?;
         }
         self.scanned_position = Some(end);
-        if !connection.is_complete(end) {
+        if !connection.is_complete(end) || holds_snapshot {
             self.begin_copy(now);
             return Ok(());
         }
@@ -151,88 +152,76 @@ impl Running {
             self.recording_log.append_snapshot(first.term_base, &entries)?;
             self.gauges.add(rows::SNAPSHOTS, 1);
         }
+        let has_hole = |id| self.damage.has_hole(id);
+        for id in dispensable_snapshots(&self.recording_log.snapshots(), has_hole, log.start) {
+            self.recording_log.invalidate(id)?;
+        }
         let snapshot = entries.first().map(|entry| entry.position);
-        let pruning = self.invalidate_old_snapshots(replaces_log)?;
-        self.phase = Phase::Sync(Completion { end, snapshot, pruning });
+        (self.completion.snapshot, self.phase) =
+            (snapshot.or(self.completion.snapshot), Phase::Sync);
+        self.want_files();
         Ok(())
     }
 
-    /// Removes all entries from recording.log, because `copied` replaces the log that they
-    /// describe. The next sync makes the removal and the new entries durable together, so a crash
-    /// leaves one of the two logs usable.
+    /// Removes the entries from recording.log that describe the log which `copied` replaces. Only
+    /// the source's snapshot stays. The next sync makes the removal and the new entries durable
+    /// together, so a crash leaves one of the two logs usable.
     fn remove_old_log_entries(&mut self, copied: CopiedLog) -> Result<(), BackupError> {
-        let snapshots = self.connection.as_ref().map_or(&[][..], |it| it.snapshots.copied());
-        let position = snapshots.first().map_or(Position(0), |it| it.entry.position);
+        let snapshot = self.connection.as_ref().and_then(|it| it.source.snapshot_position());
+        let position = snapshot.unwrap_or_default();
         if position < copied.start {
             return Err(BackupError::SnapshotOutdated(position.0));
         }
         self.recording_log.drop_terms(LeadershipTermId::NONE)?;
         for entry in self.recording_log.snapshots() {
-            self.recording_log.invalidate(entry.recording_id)?;
+            if Some(entry.position) != snapshot {
+                self.recording_log.invalidate(entry.recording_id)?;
+            }
         }
+        self.completion.has_replaced_log = true;
         (self.report)(&format!("a new copy of the log begins at {}", copied.start.0));
         Ok(())
     }
 
-    /// Marks the snapshots that the backup need not keep as invalid. Returns what may be deleted
-    /// once that is durable; `None` while services load a snapshot.
-    fn invalidate_old_snapshots(
-        &mut self,
-        has_replaced_log: bool,
-    ) -> Result<Option<Scope>, BackupError> {
-        if self.feed.as_ref().is_some_and(ServiceFeed::is_loading) {
-            return Ok(None);
-        }
-        let keep = usize::try_from(self.config.keep_snapshots).unwrap_or(0);
-        let mut log_start = Position(0);
-        if keep > 0 {
-            log_start = pruning::invalidate_old_snapshots(&mut self.recording_log, keep)?;
-        }
-        let needed = self.feed.as_ref().and_then(ServiceFeed::position);
-        Ok(Some(Scope {
-            log_stream: StreamId(self.config.log_stream_id),
-            deletes_snapshots: keep > 0 || has_replaced_log,
-            log_start: log_start.min(needed.unwrap_or(log_start)),
-        }))
-    }
-
-    /// Once the small files are durable, reports the complete copy and begins the deletions.
-    pub(super) fn complete_once_durable(&mut self, now: Now) {
-        let (Phase::Sync(completion), Some(connection)) = (&self.phase, &mut self.connection)
-        else {
-            return;
-        };
+    /// Once the small files are durable, follows the log until the next round.
+    pub(super) fn end_round_once_durable(&mut self, now: Now) {
+        let Some(connection) = &mut self.connection else { return };
         if !self.recording_log_sync.is_durable()
             || !self.identity.is_durable()
             || self.members.is_syncing()
         {
             return;
         }
-        let (end, is_from_leader) = (completion.end.0, connection.source.is_leader());
-        // Scripts wait for lines that begin with "copied the". A follower may lack committed
-        // entries, so a copy from a follower has another text.
-        let text = match completion.snapshot {
-            _ if !is_from_leader => format!(
-                "caught up with member {} at {end}, but that follower may lag behind the leader",
-                connection.source.member.id.0
-            ),
-            Some(position) => {
-                format!("copied the snapshot at {}, and the log to {end}", position.0)
-            }
-            None => format!("copied the log to {end}"),
-        };
-        if let Some(time) = connection.end.take_reached(completion.end) {
-            self.gauges.set(rows::COMPLETE_TIME, time.0 / 1_000_000);
-        }
-        if !std::mem::replace(&mut connection.was_complete, true) || completion.snapshot.is_some() {
-            (self.report)(&text);
-        }
-        if let Some(scope) = completion.pruning {
-            self.pruning.begin(&mut self.archive, scope);
-        }
+        (connection.has_caught_up, self.completion.is_due) = (true, true);
+        self.completion.is_pruning_due = true;
+        let is_from_leader = connection.source.is_leader();
         let next_query = now.mono + self.attempts.on_success(is_from_leader, self.config.interval);
         self.phase = Phase::Follow(Progress::new(now), next_query);
         self.set_state(State::BackingUp);
+    }
+
+    /// Lets the copy of the files aim at the newest snapshot, even if it is not recorded yet.
+    pub(super) fn want_files(&mut self) {
+        let mut entries = self.damage.intact(self.recording_log.snapshots());
+        let copies = self.connection.as_ref().map(|it| &it.snapshots).filter(|it| it.is_complete());
+        entries.extend(copies.iter().flat_map(|it| it.copied()).map(|it| it.entry));
+        self.files.want(&entries);
+    }
+
+    /// Whether recording.log is not to name a new snapshot yet, because its files are on their way.
+    /// A member that starts from the copy meanwhile emits their events again. A copy from which no
+    /// member could start does not wait, and neither does one whose files have stopped coming.
+    fn holds_snapshot(&self, log: CopiedLog) -> bool {
+        let intact = || self.damage.intact(self.recording_log.snapshots());
+        self.files.state() == FileState::Copying
+            && self.has_unrecorded_snapshot()
+            && !self.replaces_log(log)
+            && self.feed.as_ref().is_none_or(|feed| feed.position().is_some())
+            && (log.start == Position(0) || intact().iter().any(|it| it.position >= log.start))
+    }
+
+    pub(super) fn has_unrecorded_snapshot(&self) -> bool {
+        self.connection.as_ref().is_some_and(|it| !it.snapshots.copied().is_empty())
     }
 
     /// Checks that the copy of the log advances while the source has more.
@@ -246,6 +235,7 @@ impl Running {
             return Ok(());
         };
         let end = copied.map(|copied| copied.end);
-        progress.check(end, connection.end.newest() > end, self.config.progress_timeout, now)
+        progress.check(end, connection.end.newest() > end, self.config.progress_timeout, now)?;
+        end.map_or(Ok(()), |end| self.complete(end))
     }
 }

@@ -12,7 +12,7 @@
 
 use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording, Request};
 use client::{Client, FragmentAssembler, Subscription};
-use consensus::TermRecord;
+use consensus::{SourceIdentity, TermRecord};
 use runtime::event_log::codes::cluster::CLUSTER_BACKUP_STATE_CHANGE;
 use runtime::event_log::{EventLog, constant_name};
 use runtime::{Halt, Nanos, Now, Work};
@@ -20,14 +20,17 @@ use wire::counters::table::backup as rows;
 use wire::position::{Position, SessionId, StreamId};
 
 use super::attempts::Attempts;
+use super::completion::Completion;
 use super::connection::SourceConnection;
+use super::damage::{Damage, LogRepair};
+use super::files::{FileState, SnapshotFiles};
 use super::gauges::State;
-use super::log_copy::{CopiedLog, KnownTerms, LogCopy};
+use super::log_copy::{CopiedLog, KnownTerms, LogCopy, Restart};
 use super::member_list::MemberList;
 use super::ownership::Ownership;
 use super::pruning::Pruning;
 use super::recording_log_sync::RecordingLogSync;
-use super::round::{Completion, Progress};
+use super::round::Progress;
 use super::search::{Search, SearchContext};
 use super::service_feed::ServiceFeed;
 use super::source_end::SourceEnd;
@@ -86,6 +89,11 @@ pub(super) struct Running {
     pub(super) feed: Option<ServiceFeed>,
     /// `None` unless consumers may read from this standby.
     pub(super) queries: Option<StandbyQueries>,
+    pub(super) files: SnapshotFiles,
+    /// Whether files of the newest snapshot in recording.log may be missing.
+    pub(super) lacks_files: bool,
+    pub(super) damage: Damage,
+    pub(super) completion: Completion,
     pub(super) pruning: Pruning,
     pub(super) attempts: Attempts,
     /// `None` unless the backup ends after one complete copy.
@@ -102,7 +110,7 @@ pub(super) enum Phase {
     /// Reads the copied log, and then updates recording.log.
     Scan(Box<TermScan>),
     /// Waits until the changes of the small files are durable.
-    Sync(Completion),
+    Sync,
     /// Copies the log as it grows. Asks for new snapshots at this time.
     Follow(Progress, Nanos),
 }
@@ -163,6 +171,10 @@ impl Running {
         }
         let stored = self.members.poll();
         self.check_member_list(stored, now);
+        let clients = (&mut self.archive, &self.client.handle());
+        let work = work.and(Work::done(self.damage.probe(clients, &mut self.cleanup, now)));
+        self.poll_damage(now);
+        let work = work.and(self.poll_files(now)?);
         if let Err(error) = self.step(now) {
             self.on_error(&error, now)?;
         }
@@ -187,7 +199,10 @@ impl Running {
         let Some(feed) = &mut self.feed else { return Ok(0) };
         feed.name_sources(&self.config.catchup_endpoint, &self.members.members);
         let clients = (&mut self.archive, &self.client.handle());
-        let fed = feed.poll(clients, &self.recording_log, self.attempts.may_start_services(), now);
+        let copy = (&self.recording_log, &self.damage);
+        let fed = feed.poll(clients, copy, self.attempts.may_start_services(), now);
+        let credentials = self.archive_config.secret.bytes();
+        feed.drain_file_requests().for_each(|it| self.files.relay(&it, &self.config, credentials));
         fed.map_err(|error| Halt::Failed(error.to_string()))
     }
 
@@ -199,7 +214,11 @@ impl Running {
             self.has_log = self.recording_log.recording_id().is_some()
                 || !answer.is_ok_and(|copies| copies.is_empty());
         }
+        if !self.damage.is_known() {
+            return Ok(());
+        }
         let copied = self.poll_copies(now)?;
+        copied.map(|log| self.repair_log(log, now)).transpose()?;
         if let Some((endpoint, source)) = self.poll_search(now)? {
             return self.on_source(endpoint, source, now);
         }
@@ -221,8 +240,8 @@ impl Running {
                 }
                 None => Ok(()),
             },
-            Phase::Sync(_) => {
-                self.complete_once_durable(now);
+            Phase::Sync => {
+                self.end_round_once_durable(now);
                 Ok(())
             }
             Phase::Follow(..) => self.follow(copied, now),
@@ -300,7 +319,8 @@ impl Running {
         if let Some(connection) = self.connection.as_mut().filter(|it| source.continues(&it.source))
         {
             if matches!(self.phase, Phase::Follow(_, next_query) if now.mono >= next_query) {
-                let missing = source.missing_snapshots(&self.recording_log.snapshots());
+                let intact = self.damage.intact(self.recording_log.snapshots());
+                let missing = source.missing_snapshots(&intact);
                 (connection.source, connection.snapshots) = (source, SnapshotCopies::new(missing));
                 connection.end.on_query(now);
                 self.begin_copy(now);
@@ -322,7 +342,7 @@ impl Running {
     }
 
     /// Called when the client of the source's archive is connected.
-    fn on_connected(&mut self, archive: ArchiveClient, now: Now) {
+    fn on_connected(&mut self, mut archive: ArchiveClient, now: Now) {
         let phase = std::mem::replace(&mut self.phase, Phase::Disconnected);
         let Phase::Connect(connecting) = phase else { return };
         let SourceConnecting { endpoint, source, addresses, .. } = *connecting;
@@ -333,18 +353,32 @@ impl Running {
         // The member may have deleted the part of the log that the copy needs next. Only a standby,
         // or a backup that deletes old snapshots, may then start a new copy of the log. It tries
         // all members first, because one of them may still have that part.
-        let may_start_new_copy = (self.feed.is_some() || self.config.keep_snapshots > 0)
-            && self.attempts.has_tried_all();
+        let (has_tried_all, deletes_log) = (self.attempts.has_tried_all(), self.deletes_log());
+        let restart = Restart {
+            after_purge: deletes_log && has_tried_all,
+            // Otherwise a log with a hole on all members could never have a new backup.
+            after_hole: deletes_log || copied_snapshots.is_empty(),
+            damaged: self.damage.beyond_repair.filter(|_| deletes_log),
+        };
+        let has_identity = matches!(source.identity, SourceIdentity::Known(_));
+        let holes = (has_tried_all && has_identity).then(|| archive.holes(source.log.0));
+        self.files.on_source(&source);
+        let log_id = self.recording_log.recording_id();
         let newest_term = self.recording_log.terms().into_iter().max_by_key(|it| it.term);
         let known = KnownTerms {
-            newest: self.recording_log.recording_id().zip(newest_term),
+            newest: log_id.zip(newest_term),
             has_snapshot: !copied_snapshots.is_empty(),
             session: self.known_session,
+            is_unreadable: has_identity && log_id.is_some_and(|id| self.damage.has_hole(id)),
         };
+        let missing = source.missing_snapshots(&self.damage.intact(copied_snapshots));
         self.connection = Some(SourceConnection {
-            log: LogCopy::new(&mut self.archive, &self.config, may_start_new_copy, known),
-            snapshots: SnapshotCopies::new(source.missing_snapshots(&copied_snapshots)),
+            log: LogCopy::new(holes, restart, known, now),
+            snapshots: SnapshotCopies::new(missing),
             end: SourceEnd::default(),
+            repair: LogRepair::default(),
+            copied: None,
+            has_caught_up: false,
             was_complete: false,
             endpoint,
             source,
@@ -356,6 +390,7 @@ impl Running {
 
     /// Advances the copy of the log, and publishes how far it is. Returns the copy if it is active.
     fn poll_copies(&mut self, now: Now) -> Result<Option<CopiedLog>, BackupError> {
+        let is_whole = self.is_whole();
         let Self { connection, archive, config, client, gauges, .. } = self;
         let Some(connection) = connection else {
             // Discards signals and failures of copies that were given up.
@@ -371,6 +406,7 @@ impl Running {
         }
         // Before the first complete copy, recording.log may lack the snapshot or the term.
         if connection.was_complete
+            && is_whole
             && let Some(time) = connection.end.take_reached(copied.end)
         {
             gauges.set(rows::COMPLETE_TIME, time.0 / 1_000_000);
@@ -385,7 +421,8 @@ impl Running {
         }
     }
 
-    fn record_error(&mut self, text: &str, now: Now) {
+    pub(super) fn record_error(&mut self, text: &str, now: Now) {
+        self.single_copy.iter_mut().for_each(|it| it.last_error = Some(text.to_string()));
         (self.report)(text);
         self.ownership.mark_file.record_error(now, text);
         self.gauges.add(rows::ERRORS, 1);
@@ -394,19 +431,24 @@ impl Running {
     /// Gives up the source, and sets the time of the next search.
     fn on_error(&mut self, error: &BackupError, now: Now) -> Result<(), Halt> {
         let text = error.to_string();
+        let copied = self.connection.as_ref().and_then(|it| it.copied);
+        if matches!(error, BackupError::LogEnded | BackupError::Stalled | BackupError::Archive(_))
+            && copied.is_some_and(|(first, last)| first < last)
+        {
+            self.attempts.on_progress();
+        }
         let is_hopeless = self.single_copy.is_some() && self.attempts.is_hopeless(error);
         if is_hopeless || matches!(error, BackupError::RecordingLog(_)) {
             return Err(Halt::Failed(text));
         }
-        let was_complete = self.connection.as_ref().is_some_and(|it| it.was_complete);
+        let has_caught_up = self.connection.as_ref().is_some_and(|it| it.has_caught_up);
         self.next_search = now.mono;
-        if was_complete && matches!(error, BackupError::LogEnded) {
+        if has_caught_up && matches!(error, BackupError::LogEnded) {
             (self.report)(&format!("{text}: looking for the leader"));
             self.attempts.on_end_of_log();
         } else {
             self.record_error(&text, now);
             self.next_search = now.mono + self.attempts.on_error(error, self.config.cool_down);
-            self.single_copy.iter_mut().for_each(|it| it.last_error = Some(text.clone()));
         }
         self.search = None;
         self.assembler.clear();
@@ -427,16 +469,30 @@ impl Running {
             connection.archive.close();
         }
         self.gauges.set(rows::SOURCE_MEMBER, -1);
-        self.phase = Phase::Disconnected;
+        (self.phase, self.completion.scope) = (Phase::Disconnected, None);
+        self.want_files();
     }
 
     /// Ends a backup that makes only one copy, once it has succeeded or its time is over.
     fn check_single_copy(&mut self, now: Now) -> Result<(), Halt> {
+        let is_complete = !self.completion.is_due && self.is_whole();
         let Some(single) = &mut self.single_copy else { return Ok(()) };
         let is_from_leader = self.connection.as_ref().is_some_and(|it| it.source.is_leader());
         match self.phase {
             Phase::Follow(..) if is_from_leader => {
-                return if self.pruning.is_idle() { Err(Halt::Terminated) } else { Ok(()) };
+                let is_pruned = self.pruning.is_idle() && self.completion.scope.is_none();
+                let has_begun_all = self.files.is_pruned() && !self.completion.is_pruning_due;
+                let is_pruned = is_pruned && (has_begun_all || !is_complete);
+                match (self.files.state(), self.files.obstacle()) {
+                    _ if !is_pruned => return Ok(()),
+                    _ if is_complete => return Err(Halt::Terminated),
+                    (_, Some(cause)) => return Err(Halt::Failed(cause)),
+                    (FileState::Copying, _) => single.deadline = now.mono + single.timeout,
+                    _ => {}
+                }
+            }
+            Phase::Disconnected if !self.damage.is_known() => {
+                single.deadline = now.mono + single.timeout;
             }
             // These phases have time limits of their own. A follower could prolong them for ever.
             Phase::Copy(_) | Phase::Scan(_) if is_from_leader || !self.attempts.has_succeeded() => {

@@ -17,11 +17,13 @@ use consensus::{RecordingId, ServiceInput, newest_snapshot};
 use runtime::{Nanos, Now};
 use wire::cluster::Role;
 use wire::cluster::feed::FeedSources;
+use wire::cluster::files::FileRequest;
 use wire::cluster::service::JoinLog;
 use wire::message::Message;
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::{ChannelUri, key};
 
+use super::damage::Damage;
 use crate::features::queries::feed_sources;
 use crate::files::recording_log::RecordingLog;
 use crate::member::counters::{self, COMMIT_POSITION_TYPE, RECOVERY_TYPE};
@@ -58,8 +60,8 @@ pub(super) enum FeedError {
     #[error("a message to the services cannot be encoded: {0}")]
     Encode(#[from] wire::bytes::EncodeError),
     #[error(
-        "the cluster has deleted the log after position {0} before this standby could copy it. \
-         Restart the standby: its services will then load the newer snapshot that it has copied"
+        "a new copy of the log has replaced the one that the services have read up to {0}, \
+         because no member could continue or repair that. Restart the standby: its services will then load the newer snapshot that it has copied"
     )]
     LogPurged(i64),
     #[error(
@@ -102,6 +104,8 @@ pub(super) struct ServiceFeed {
     missing_acks: usize,
     /// Whether a container has asked from where to copy events.
     wants_sources: bool,
+    /// The encoded requests of containers for files, until they are taken.
+    file_requests: Vec<Vec<u8>>,
     state: State,
 }
 
@@ -145,6 +149,7 @@ impl ServiceFeed {
             position: Position(0),
             missing_acks: 0,
             wants_sources: false,
+            file_requests: Vec::new(),
             state: State::Waiting(None),
             options,
         }
@@ -171,12 +176,20 @@ impl ServiceFeed {
         }
     }
 
+    pub(super) const fn service_count(&self) -> usize {
+        self.options.service_count
+    }
+
+    pub(super) fn drain_file_requests(&mut self) -> impl Iterator<Item = Vec<u8>> {
+        self.file_requests.drain(..)
+    }
+
     /// Runs one pass, and returns the amount of work. The services start only once `may_start` is
     /// true. Until then the standby may still copy a newer snapshot for them.
     pub(super) fn poll(
         &mut self,
         (archive, handle): (&mut ArchiveClient, &Handle),
-        recording_log: &RecordingLog,
+        (recording_log, damage): (&RecordingLog, &Damage),
         may_start: bool,
         now: Now,
     ) -> Result<usize, FeedError> {
@@ -186,7 +199,7 @@ impl ServiceFeed {
         let (received, before) = (self.receive()?, self.position);
         let next = match &mut self.state {
             State::Waiting(_) if !may_start => None,
-            State::Waiting(_) => self.start(archive, handle, recording_log)?,
+            State::Waiting(_) => self.start(archive, handle, (recording_log, damage))?,
             State::Starting(counter) => {
                 counter.poll()?;
                 (self.missing_acks == 0).then_some(State::Idle(now.mono, None))
@@ -215,9 +228,11 @@ impl ServiceFeed {
     fn receive(&mut self) -> Result<usize, FeedError> {
         let Some(subscription) = self.from_services.poll()? else { return Ok(0) };
         Ok(subscription.poll(FRAGMENT_LIMIT, |fragment| {
-            // Only a standby that serves consumers needs the events from before its start.
-            self.wants_sources |= self.options.channels.has_standby_feed
-                && FeedSources::decode(fragment.payload()).is_ok();
+            let bytes = fragment.payload();
+            self.wants_sources |= FeedSources::decode(bytes).is_ok();
+            if FileRequest::decode(bytes).is_ok() {
+                self.file_requests.push(bytes.to_vec());
+            }
             // An acknowledgement is short, so it is never fragmented.
             let message = fragment.is_whole().then(|| codec::decode(fragment.payload(), 0));
             if let Some(Ok(Some(FromService::Input(ServiceInput::Ack { .. })))) = message {
@@ -231,7 +246,7 @@ impl ServiceFeed {
         &mut self,
         archive: &mut ArchiveClient,
         handle: &Handle,
-        recording_log: &RecordingLog,
+        (recording_log, damage): (&RecordingLog, &Damage),
     ) -> Result<Option<State>, FeedError> {
         let (State::Waiting(request), Some(log)) = (&mut self.state, recording_log.recording_id())
         else {
@@ -244,13 +259,15 @@ impl ServiceFeed {
             return Ok(None);
         };
         let (services, start) = (self.options.service_count, recording.start_position);
-        let snapshots = recording_log.snapshots();
+        let all = recording_log.snapshots();
+        let snapshots = damage.intact(all.clone());
         let set = newest_snapshot(&snapshots, services);
         let position = set.as_ref().map_or(Position(0), |set| set.position);
         if position < start {
             let has_snapshot = snapshots.iter().any(|it| it.position >= start);
             let error = FeedError::NoSnapshot { start: start.0, services };
-            return if has_snapshot { Err(error) } else { Ok(None) };
+            // A damaged snapshot is copied again.
+            return if has_snapshot && snapshots == all { Err(error) } else { Ok(None) };
         }
         (self.log, self.position, self.missing_acks) = (Some(log), position, services);
         let (key, label) = counters::recovery(set.as_ref(), self.options.cluster_id);
@@ -327,7 +344,8 @@ impl ServiceFeed {
 
     fn read(&mut self, now: Now) -> Result<Option<State>, FeedError> {
         let State::Reading(replay) = &mut self.state else { return Ok(None) };
-        let ended = State::Idle(now.mono, None);
+        // A replay that a hole has ended would end again at once.
+        let ended = State::Idle(now.mono + RETRY_INTERVAL, None);
         let subscription = replay.subscription.poll()?;
         let Some(image) = subscription.and_then(|it| it.image_by_session(replay.session_id)) else {
             return Ok(Some(ended));

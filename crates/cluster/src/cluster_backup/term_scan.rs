@@ -4,37 +4,26 @@
 //! responses to the backup name only the newest term. So the backup replays its own copy of the
 //! log, and collects the first message of each term.
 
-use archive_client::{ArchiveClient, ReplayLength, ReplayParameters, ReplaySession, Request};
-use client::{Handle, Pending, Subscription};
+use archive_client::{ArchiveClient, ReplayLength, ReplayParameters};
+use client::Handle;
 use consensus::{LeadershipTermId, RecordingId, TermRecord};
 use runtime::Now;
 use wire::cluster::log::NewLeadershipTermEvent;
 use wire::message::Message;
-use wire::position::{Position, SessionId, StreamId};
+use wire::position::{Position, SessionId};
 
-use crate::log::archive::environment::Deadline;
+use super::replay::LocalReplay;
 use crate::snapshots::remote::BackupError;
-
-/// Stream on which the backup's archive replays the copy.
-const REPLAY_STREAM: StreamId = StreamId(103);
-/// Maximum number of fragments that one pass reads.
-const FRAGMENT_LIMIT: usize = 256;
-/// Error text if the replay stops.
-const NO_PROGRESS: &str = "no progress in the replay of the copied log";
 
 /// Reads a part of the copied log.
 pub(super) struct TermScan {
-    state: State,
-    /// The position that the scan has reached.
-    position: Position,
+    replay: LocalReplay,
     /// The position at which the scan is complete.
     end: Position,
     terms: Vec<TermRecord>,
     first_entry: FirstEntry,
     /// Number of fragments that the last pass has read.
     work_count: usize,
-    /// Set again whenever something was read.
-    deadline: Deadline,
 }
 
 /// The first entry that a scan has read.
@@ -45,12 +34,6 @@ pub(super) enum FirstEntry {
     /// The first entry of a term, with the session id of the leader's publication of the log.
     Term(TermRecord, SessionId),
     Other,
-}
-
-enum State {
-    Requested(Request<ReplaySession>),
-    Subscribing(Pending<Subscription>),
-    Reading(Subscription),
 }
 
 impl TermScan {
@@ -67,16 +50,8 @@ impl TermScan {
             length: ReplayLength::Bytes(end.0 - start.0),
             ..ReplayParameters::default()
         };
-        let request = archive.replay(recording_id.0, "aeron:ipc", REPLAY_STREAM, &parameters);
-        Self {
-            state: State::Requested(request),
-            position: start,
-            end,
-            terms: Vec::new(),
-            first_entry: FirstEntry::None,
-            work_count: 0,
-            deadline: Deadline::new(now, NO_PROGRESS),
-        }
+        let replay = LocalReplay::begin(archive, recording_id, &parameters, now);
+        Self { replay, end, terms: Vec::new(), first_entry: FirstEntry::None, work_count: 0 }
     }
 
     /// The position at which the scan is complete.
@@ -100,42 +75,17 @@ impl TermScan {
         handle: &Handle,
         now: Now,
     ) -> Result<Option<Vec<TermRecord>>, BackupError> {
-        self.deadline.check(now)?;
-        self.work_count = 0;
-        match &mut self.state {
-            State::Requested(request) => {
-                if let Some(replay) = archive.take(*request).transpose()? {
-                    let channel = format!("aeron:ipc?session-id={}", replay.session_id().0);
-                    self.state =
-                        State::Subscribing(handle.add_subscription(&channel, REPLAY_STREAM));
-                }
+        let (terms, first_entry) = (&mut self.terms, &mut self.first_entry);
+        self.work_count = self.replay.poll((archive, handle), now, |fragment| {
+            // The first message of a term is short, so it is never fragmented.
+            let started = term_started_by(fragment.payload()).filter(|_| fragment.is_whole());
+            terms.extend(started.map(|(term, _)| term));
+            if *first_entry == FirstEntry::None {
+                *first_entry =
+                    started.map_or(FirstEntry::Other, |(term, id)| FirstEntry::Term(term, id));
             }
-            State::Subscribing(pending) => {
-                if let Some(subscription) = pending.poll()? {
-                    self.state = State::Reading(subscription);
-                }
-            }
-            State::Reading(subscription) => {
-                subscription.update();
-                let Some(image) = subscription.images_mut().next() else { return Ok(None) };
-                let (terms, first_entry) = (&mut self.terms, &mut self.first_entry);
-                self.work_count = image.poll(FRAGMENT_LIMIT, |fragment| {
-                    // The first message of a term is short, so it is never fragmented.
-                    let started = term_started_by(fragment.payload());
-                    let started = started.filter(|_| fragment.is_whole());
-                    terms.extend(started.map(|(term, _)| term));
-                    if *first_entry == FirstEntry::None {
-                        *first_entry = started
-                            .map_or(FirstEntry::Other, |(term, id)| FirstEntry::Term(term, id));
-                    }
-                });
-                if image.position() > self.position {
-                    self.position = image.position();
-                    self.deadline = Deadline::new(now, NO_PROGRESS);
-                }
-            }
-        }
-        Ok((self.position >= self.end).then(|| std::mem::take(&mut self.terms)))
+        })?;
+        Ok((self.replay.position() >= Some(self.end)).then(|| std::mem::take(&mut self.terms)))
     }
 }
 

@@ -24,7 +24,7 @@ pub mod request;
 pub(crate) mod routes;
 mod senders;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use client::{
     AddError, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
@@ -45,8 +45,8 @@ use crate::log::follower::is_compatible;
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
 use crate::transport::authentication::MemberAccess;
-use crate::transport::peers::request::FromBackup;
-use backups::{poll_members, queue_from_backup};
+use crate::transport::peers::request::{ForFile, FromBackup};
+use backups::{BackupQueue, poll_members, queue_from_backup};
 use identities::Identities;
 pub(crate) use machines::MachineEvent;
 use machines::MachineState;
@@ -121,7 +121,7 @@ pub struct Peers {
     machines: MachineState,
     pub(crate) identities: Identities,
     /// Messages of backups and standbys that the caller has not taken yet.
-    from_backups: VecDeque<FromBackup>,
+    from_backups: BackupQueue,
     /// Sorted by template id.
     routes: Vec<Route>,
     pub(crate) inbox: Inbox,
@@ -174,7 +174,7 @@ impl Peers {
             proofs: Proofs::new(settings.cluster_id, settings.own.id, other_ids),
             machines: MachineState::default(),
             identities: Identities::default(),
-            from_backups: VecDeque::new(),
+            from_backups: BackupQueue::default(),
             routes: vec![Route::of::<IdentityReport<'_>>("member_id")],
             inbox: Inbox::default(),
             encode_error: None,
@@ -319,7 +319,12 @@ impl Peers {
     /// Removes and returns the oldest message of a backup or a standby that [`Peers::receive`] has
     /// read.
     pub fn next_from_backup(&mut self) -> Option<FromBackup> {
-        self.from_backups.pop_front()
+        self.from_backups.messages.pop_front()
+    }
+
+    /// The same for requests for the files of a snapshot.
+    pub(crate) fn next_for_file(&mut self) -> Option<ForFile> {
+        self.from_backups.files.pop_front()
     }
 
     /// Calls `on_refusal` for each member whose host has begun to refuse messages since the last
@@ -483,10 +488,11 @@ mod tests {
         let mut buffer = [0; 256];
         let length = request.encode(&mut buffer).unwrap();
         assert_eq!(decode(&buffer[..length], OURS), Ok(None), "not for the core");
-        let mut queue = VecDeque::new();
+        let mut queue = BackupQueue::default();
         for _ in 0..=backups::FROM_BACKUPS_MAX {
             queue_from_backup(&buffer[..length], None, &mut queue);
         }
+        let queue = queue.messages;
         assert_eq!(queue.len(), backups::FROM_BACKUPS_MAX);
         assert!(matches!(queue.front(), Some(FromBackup::Request(it)) if it.correlation_id == 1));
     }

@@ -21,27 +21,52 @@ pub(super) struct Scan {
     /// The terms that begin before `end`.
     pub(super) terms: Vec<TermRecord>,
     pub(super) damage: Option<String>,
+    /// The damage before `end` that snapshots cover, each with the end of the entry before it.
+    pub(super) covered: Vec<(i64, String)>,
     /// The unit of time stamps. A log that begins within a term does not name it.
     unit: Option<TimeUnit>,
     /// Time stamp of the entry whose fragments are being read.
     time: Option<EpochNanos>,
 }
 
-/// Reads `log` from the frame at `from`. `unit` is that of the time stamps in its snapshots.
-pub(super) fn scan(
+/// Reads `log` from the frame at `from`. After damage, goes on at the next of the intact
+/// `snapshots` within the limit. `unit` is that of the time stamps in the snapshots.
+pub(super) fn scan_across_holes(
     store: &Store,
     log: &Recording,
-    from: Point,
+    (from, snapshots): (Point, &[Point]),
     unit: Option<TimeUnit>,
     limit: Limit,
 ) -> Scan {
-    let (end, mut error) = match tools::end(store, log) {
+    let mut found = scan(store, log, from, unit, limit);
+    for &snapshot in snapshots {
+        let is_within = match limit {
+            Limit::End => true,
+            Limit::Position(position) => snapshot.position <= position,
+            Limit::Time(time) => snapshot.time <= Some(time),
+        };
+        let is_after = is_within && found.end.position < snapshot.position;
+        let Some(damage) = found.damage.clone().filter(|_| is_after) else { continue };
+        let later = scan(store, log, snapshot, unit, limit);
+        if later.end.position >= snapshot.position {
+            let text = format!("{damage}; the snapshot at {} covers that", snapshot.position);
+            found.covered.push((found.end.position, text));
+            found.terms.extend(&later.terms);
+            found = Scan { terms: found.terms, covered: found.covered, ..later };
+        }
+    }
+    found
+}
+
+fn scan(store: &Store, log: &Recording, from: Point, unit: Option<TimeUnit>, limit: Limit) -> Scan {
+    let (end, mut error) = match tools::end_with_holes(store, log) {
         Ok(end) => (end, None),
         Err(error) => (error.corrupt_at.unwrap_or(from.position), Some(error)),
     };
     let from = if end < from.position { Point { position: end, time: None } } else { from };
     let (terms, time) = (Vec::new(), from.time);
-    let mut scan = Scan { end: from, has_reached_limit: false, terms, damage: None, unit, time };
+    let (damage, covered) = (None, Vec::new());
+    let mut scan = Scan { end: from, has_reached_limit: false, terms, damage, covered, unit, time };
     if let Err(unreadable) = scan.read(store, log, end, limit) {
         // The reader returns no frame of a block that has a corrupt one.
         if let Some(corrupt_at) = unreadable.corrupt_at {

@@ -1,11 +1,15 @@
-//! Checks and restores the copy that a backup or a standby has made: see docs/operating/restore.md.
+//! Checks the copy that a backup or a standby has made, and restores or repairs members from it: see
+//! docs/operating/restore.md.
 //!
 //! The functions here block, and never change the copy. To make a copy, see
 //! [`BackupConfiguration`](crate::BackupConfiguration).
 
+mod feed;
 mod log_scan;
+mod repair;
 mod restore;
 mod snapshots;
+mod stopped;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,9 +25,16 @@ use runtime::EpochNanos;
 use runtime::files::Files;
 use runtime::utc::utc;
 use wire::archive::catalog::RecordingState;
+use wire::cluster::files::feed_folder;
 
+pub use feed::FeedFiles;
+pub(crate) use feed::move_to_feed_directory;
+pub use repair::{Repaired, repair};
 pub use restore::{Restored, restore};
 use snapshots::CheckedSnapshot;
+use stopped::Holdings;
+#[doc(hidden)]
+pub use stopped::{NeededHole, needed_hole};
 
 /// The directories of a copy, or of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,13 +44,15 @@ pub struct Directories {
     pub cluster: PathBuf,
     /// The directory of the archive.
     pub archive: PathBuf,
+    /// The directory with the folders `feed-N`, if that is not `cluster`.
+    pub feed: Option<PathBuf>,
 }
 
 impl Directories {
     /// Directories at any two paths.
     #[must_use]
     pub const fn new(cluster: PathBuf, archive: PathBuf) -> Self {
-        Self { cluster, archive }
+        Self { cluster, archive, feed: None }
     }
 
     /// The directories within that of a node or a backup.
@@ -51,7 +64,16 @@ impl Directories {
     /// The directories of a node or a backup with this configuration.
     #[must_use]
     pub fn of_node(config: &node::Config) -> Self {
-        Self::new(config.cluster.member.directory.clone(), config.archive.storage.directory.clone())
+        Self {
+            cluster: config.cluster.member.directory.clone(),
+            archive: config.archive.storage.directory.clone(),
+            feed: config.services.first().and_then(|service| service.feed_directory.clone()),
+        }
+    }
+
+    /// The folder with the events of a service.
+    fn feed_of(&self, service_id: i32) -> PathBuf {
+        self.feed.as_ref().unwrap_or(&self.cluster).join(feed_folder(service_id))
     }
 }
 
@@ -100,6 +122,14 @@ pub struct Contents {
     pub log_damage: Option<String>,
     /// A text for each snapshot that is corrupt or missing.
     pub snapshot_damage: Vec<String>,
+    /// A text for each hole in the log before one of `snapshots`. Only the points from there up to
+    /// that snapshot cannot be restored.
+    pub covered_damage: Vec<String>,
+    /// The files of the feed that `snapshots` name.
+    pub feed: FeedFiles,
+    /// The damaged recordings, each with a position from which a replay comes to the damage.
+    #[doc(hidden)]
+    pub damaged_places: Vec<(i64, i64)>,
     /// The terms that begin before `end`, and that `recording.log` lacks.
     unrecorded_terms: Vec<TermRecord>,
     /// The recordings of `snapshots`.
@@ -127,13 +157,13 @@ pub enum CopyError {
     },
 }
 
-/// Reads all snapshots and the whole log of a copy, and checks their checksums. `files` need not
-/// allow writes. The backup may be running.
+/// Reads all snapshots, the files of their feeds and the whole log of a copy, and checks their
+/// checksums. `files` need not allow writes. The backup may be running.
 ///
 /// # Errors
 /// See [`CopyError`]. Damage that leaves a part of the copy usable is in the result instead.
 pub fn verify(files: &Arc<dyn Files>, copy: &Directories) -> Result<Contents, CopyError> {
-    examine(files, copy, Scope::All(Limit::End))
+    examine(files, copy, Scope::All(Limit::End))?.with_feed(files, copy)
 }
 
 /// Which part of a copy is read.
@@ -145,6 +175,7 @@ pub(crate) enum Scope {
     Start { service_count: usize },
 }
 
+/// Leaves [`Contents::feed`] empty.
 pub(crate) fn examine(
     files: &Arc<dyn Files>,
     copy: &Directories,
@@ -152,11 +183,7 @@ pub(crate) fn examine(
 ) -> Result<Contents, CopyError> {
     let recording_log = read_recording_log(files, &copy.cluster)?;
     let recordings = read_catalog(&**files, &copy.archive)?;
-    let id = recording_log.recording_id().ok_or_else(|| no_log(&copy.cluster))?.0;
-    let log = recordings.iter().find(|recording| recording.id == id).cloned().ok_or_else(|| {
-        let archive = copy.archive.display();
-        CopyError::Unusable(format!("recording {id} of the log is missing in {archive}"))
-    })?;
+    let log = find_log(&recording_log, &recordings, copy)?;
     let identity = identity::read(files, &copy.cluster).map_err(io_error(&copy.cluster))?;
     identity::check_archive(files, &copy.cluster, &copy.archive)
         .map_err(|error| CopyError::Unusable(error.to_string()))?;
@@ -174,7 +201,9 @@ pub(crate) fn examine(
     };
     let from = from.map_or(Point { position: log.start_position, time: None }, |it| it.point);
     let unit = checked.iter().find_map(|snapshot| snapshot.unit);
-    let scan = log_scan::scan(&store, &log, from, unit, limit);
+    let intact: Vec<_> =
+        checked.iter().filter(|it| it.damage.is_none()).map(|it| it.point).collect();
+    let scan = log_scan::scan_across_holes(&store, &log, (from, &intact), unit, limit);
     let (end, damage) = (scan.end, scan.damage.as_deref());
     let is_cut = limit != Limit::End || damage.is_some();
     for snapshot in checked.iter_mut().filter(|it| !is_cut && it.point.position > end.position) {
@@ -182,6 +211,9 @@ pub(crate) fn examine(
     }
     let start = earliest_start(&checked, log.start_position, scope)?;
     check_limit(limit, scan.has_reached_limit, (start, end), damage)?;
+    let holes = scan.covered.iter().map(|it| it.0).chain(damage.map(|_| end.position));
+    let mut damaged_places: Vec<_> = holes.map(|position| (log.id, position)).collect();
+    damaged_places.extend(checked.iter().flat_map(|it| it.damaged_places(&recordings)));
     checked.retain(|it| !is_cut || it.point.position <= end.position);
     let (intact, damaged): (Vec<_>, Vec<_>) = checked.iter().partition(|it| it.damage.is_none());
     let recorded = recording_log.terms();
@@ -192,6 +224,9 @@ pub(crate) fn examine(
         end,
         snapshots: intact.iter().map(|snapshot| snapshot.point).collect(),
         snapshot_damage: damaged.iter().filter_map(|snapshot| snapshot.damage_text()).collect(),
+        covered_damage: scan.covered.into_iter().map(|(_, text)| text).collect(),
+        feed: FeedFiles::default(),
+        damaged_places,
         unrecorded_terms: scan.terms.into_iter().filter(is_unrecorded).collect(),
         snapshot_recordings: intact.iter().flat_map(|it| it.recordings.clone()).collect(),
         log_damage: scan.damage,
@@ -250,6 +285,18 @@ fn check_limit(
 }
 
 impl Contents {
+    /// Reads the files of the feed too.
+    pub(crate) fn with_feed(
+        mut self,
+        files: &Arc<dyn Files>,
+        copy: &Directories,
+    ) -> Result<Self, CopyError> {
+        let mut holdings = Holdings::read(files, copy)?;
+        holdings.snapshots.retain(|it| self.snapshot_recordings.contains(&it.recording_id));
+        self.feed = feed::check(&holdings, copy)?;
+        Ok(self)
+    }
+
     /// Opens the `recording.log` in `cluster`, and adds the terms that it lacks. A backup that was
     /// stopped soon after an election has not recorded the new term. The caller must hold the lock
     /// of the directory, and sync the file.
@@ -268,6 +315,18 @@ impl Contents {
     pub(crate) const fn lacks_terms(&self) -> bool {
         !self.unrecorded_terms.is_empty()
     }
+}
+
+fn find_log(
+    recording_log: &RecordingLog,
+    recordings: &[Recording],
+    place: &Directories,
+) -> Result<Recording, CopyError> {
+    let id = recording_log.recording_id().ok_or_else(|| no_log(&place.cluster))?.0;
+    recordings.iter().find(|recording| recording.id == id).cloned().ok_or_else(|| {
+        let archive = place.archive.display();
+        CopyError::Unusable(format!("recording {id} of the log is missing in {archive}"))
+    })
 }
 
 fn no_log(cluster: &Path) -> CopyError {

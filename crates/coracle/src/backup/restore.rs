@@ -7,12 +7,13 @@
 //! | copy the files, cut the log, and check the result | no node starts there; the next restore begins again |
 //! | rename that file to `restored.txt` | as before, or the restore is done, and the same one changes nothing |
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use archive::catalog::CatalogReader;
+use archive::catalog::{Catalog, CatalogReader, Recording};
 use archive::segment::{self, Name};
 use archive::tools;
 use cluster::cluster_backup::{RESTORING_FILE_NAME, STOP_FILE_NAME};
@@ -20,6 +21,7 @@ use cluster::directory::LOCK_FILE_NAME;
 use consensus::RecordingId;
 use os::files::OsFiles;
 use runtime::files::{Files, create_durable_directory, lock_with_retries};
+use runtime::snapshot_files::put_back_some;
 use wire::archive::catalog::RecordingState;
 use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 
@@ -51,7 +53,7 @@ pub fn restore(
     limit: Limit,
 ) -> Result<Restored, CopyError> {
     check_is_stopped_copy(&copy.cluster)?;
-    let contents = examine(files, copy, Scope::All(limit))?;
+    let contents = examine(files, copy, Scope::All(limit))?.with_feed(files, copy)?;
     if let Some(damage) = &contents.log_damage {
         let end = contents.end;
         let text = format!("{damage}. The log is intact up to {end}: restore to that position");
@@ -63,7 +65,13 @@ pub fn restore(
     let copies = files_to_copy(copy, target, &contents)?;
     // Checked before the lock too, so that a refusal creates no files.
     if state_of(target, &record)? == TargetState::Empty {
-        check_space(&target.archive, copies.iter().map(|it| it.length).sum())?;
+        let length: u64 = copies.iter().map(|it| it.length).sum();
+        match &target.feed {
+            None => check_space(&target.archive, length + contents.feed.bytes)?,
+            Some(feed) => {
+                check_space(&target.archive, length).and(check_space(feed, contents.feed.bytes))?
+            }
+        }
     }
     for directory in [&target.cluster, &target.archive] {
         create_durable_directory(&OsFiles, directory).map_err(io_error(directory))?;
@@ -75,6 +83,10 @@ pub fn restore(
     if is_changed {
         begin(target, &marker, &record).map_err(io_error(&target.cluster))?;
         copies.iter().try_for_each(|it| it.copy().map_err(io_error(&it.to)))?;
+        for (&service_id, spans) in &contents.feed.spans {
+            let (from, to) = (copy.feed_of(service_id), target.feed_of(service_id));
+            put_back_some(&OsFiles, &from, &to, |it| spans.contains(&it)).map_err(io_error(&to))?;
+        }
         cut_archive(&target.archive, &contents).map_err(io_error(&target.archive))?;
         cut_recording_log(&target.cluster, &contents).map_err(io_error(&target.cluster))?;
         check_result(files, target, &contents)?;
@@ -87,7 +99,7 @@ pub fn restore(
     Ok(Restored { contents, is_changed })
 }
 
-fn in_use(directory: &Path) -> CopyError {
+pub(super) fn in_use(directory: &Path) -> CopyError {
     CopyError::Refused(format!("{} is in use: stop its process first", directory.display()))
 }
 
@@ -166,7 +178,10 @@ fn begin(target: &Directories, marker: &Path, record: &str) -> io::Result<()> {
     OsFiles.sync_directory(&target.cluster)?;
     for directory in [&target.cluster, &target.archive] {
         for name in own_names(directory)?.iter().filter(|name| *name != RESTORING_FILE_NAME) {
-            OsFiles.remove(&directory.join(name))?;
+            match directory.join(name) {
+                feed if name.starts_with("feed-") && feed.is_dir() => fs::remove_dir_all(feed)?,
+                file => OsFiles.remove(&file)?,
+            }
         }
     }
     Ok(())
@@ -222,13 +237,7 @@ fn is_needed(name: &str, contents: &Contents) -> bool {
 
 /// Ends the log at the point of the restore, and removes the recordings that were not copied.
 fn cut_archive(archive: &Path, contents: &Contents) -> io::Result<()> {
-    let files: Arc<dyn Files> = Arc::new(OsFiles);
-    let entries = CatalogReader::open(&OsFiles, archive).map_err(io::Error::other)?;
-    let mut entries = entries.filter_map(Result::ok);
-    let checksum =
-        entries.find(|it| it.recording.id == contents.log.id).and_then(|it| it.checksum());
-    let (mut catalog, _) =
-        tools::open_catalog(&files, archive, 0, checksum).map_err(io::Error::other)?;
+    let mut catalog = open_catalog(archive, &contents.log)?;
     let mut unused: Vec<i64> = catalog.iter_from(0).map(|recording| recording.id).collect();
     unused.retain(|&id| {
         id != contents.log.id && !contents.snapshot_recordings.contains(&RecordingId(id))
@@ -236,13 +245,27 @@ fn cut_archive(archive: &Path, contents: &Contents) -> io::Result<()> {
     for id in unused {
         catalog.remove(id, RecordingState::Deleted).map_err(io::Error::other)?;
     }
-    let (position, now_ms) = (contents.end.position, os::clock::now().epoch_millis());
-    tools::truncate_segments(&OsFiles, archive, &contents.log, position)
-        .map_err(io::Error::other)?;
-    let stop = |log: &mut archive::catalog::Recording| {
-        (log.stop_position, log.stop_timestamp) = (position, now_ms);
-    };
-    catalog.update(contents.log.id, stop).map_err(io::Error::other)?;
+    cut_log((archive, catalog), &contents.log, contents.end.position)
+}
+
+/// Changed entries get the kind of checksum that the entry of `log` has.
+pub(super) fn open_catalog(archive: &Path, log: &Recording) -> io::Result<Catalog> {
+    let files: Arc<dyn Files> = Arc::new(OsFiles);
+    let entries = CatalogReader::open(&OsFiles, archive).map_err(io::Error::other)?;
+    let mut entries = entries.filter_map(Result::ok);
+    let checksum = entries.find(|it| it.recording.id == log.id).and_then(|it| it.checksum());
+    Ok(tools::open_catalog(&files, archive, 0, checksum).map_err(io::Error::other)?.0)
+}
+
+pub(super) fn cut_log(
+    (archive, mut catalog): (&Path, Catalog),
+    log: &Recording,
+    position: i64,
+) -> io::Result<()> {
+    tools::truncate_segments(&OsFiles, archive, log, position).map_err(io::Error::other)?;
+    let now_ms = os::clock::now().epoch_millis();
+    let stop = |log: &mut Recording| (log.stop_position, log.stop_timestamp) = (position, now_ms);
+    catalog.update(log.id, stop).map_err(io::Error::other)?;
     catalog.settle()
 }
 
@@ -266,8 +289,14 @@ fn check_result(
     target: &Directories,
     expected: &Contents,
 ) -> Result<(), CopyError> {
-    let found = examine(files, target, Scope::All(Limit::End))?;
-    let is_intact = found.log_damage.is_none() && found.snapshot_damage.is_empty();
+    let found = examine(files, target, Scope::All(Limit::End))?.with_feed(files, target)?;
+    let has_files = |(service_id, spans): (&i32, &BTreeSet<_>)| {
+        spans.is_empty() || found.feed.spans.get(service_id).is_some_and(|it| spans.is_subset(it))
+    };
+    let is_intact = found.log_damage.is_none()
+        && found.snapshot_damage.is_empty()
+        && found.covered_damage.len() <= expected.covered_damage.len()
+        && expected.feed.spans.iter().all(has_files);
     if is_intact && (found.end, &found.snapshots) == (expected.end, &expected.snapshots) {
         return Ok(());
     }

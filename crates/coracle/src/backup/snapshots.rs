@@ -23,6 +23,12 @@ pub(super) struct CheckedSnapshot {
 }
 
 impl CheckedSnapshot {
+    /// If this snapshot is damaged, its recordings with their beginnings.
+    pub(super) fn damaged_places(&self, recordings: &[Recording]) -> Vec<(i64, i64)> {
+        let own = recordings.iter().filter(|it| self.recordings.contains(&RecordingId(it.id)));
+        own.filter(|_| self.damage.is_some()).map(|it| (it.id, it.start_position)).collect()
+    }
+
     pub(super) fn damage_text(&self) -> Option<String> {
         Some(format!("snapshot at {}: {}", self.point.position, self.damage.as_ref()?))
     }

@@ -39,6 +39,10 @@ pub(super) fn read(counters: &Counters, mark: Option<&MarkFile>, now: Now) -> Op
         age_ms: since_ms.map(|since| now.epoch_millis().saturating_sub(since).max(0)),
         error_count,
         last_error: mark.filter(|_| has_errors).and_then(last_error),
+        feed_bytes: value(rows::FEED_BYTES.type_id),
+        feed_missing_events: value(rows::FEED_MISSING.type_id),
+        feed_lost_events: value(rows::FEED_LOST.type_id),
+        damaged_recordings: value(rows::DAMAGED_RECORDINGS.type_id),
     })
 }
 
@@ -55,12 +59,16 @@ const fn state_name(state: Option<i64>) -> &'static str {
 /// Why a running backup is not ready.
 pub(super) fn why_not_ready(backup: &BackupStatus) -> Option<String> {
     let problem = match (backup.is_complete?, backup.age_ms) {
+        _ if backup.damaged_recordings > Some(0) => "the copy is damaged".to_string(),
         (false, _) => "the backup has not completed a copy since its start".to_string(),
         (true, Some(age @ AGE_MAX_MS..)) => {
             format!("the copy was last complete {} s ago", age / 1000)
         }
         (true, _) => return None,
     };
+    let missing = backup.feed_missing_events.filter(|&count| count > 0);
+    let problem =
+        problem + &missing.map(|it| format!(", and lacks {it} events")).unwrap_or_default();
     let cause = backup.last_error.as_ref().map(|text| format!("; its last error: {text}"));
     Some(problem + &cause.unwrap_or_default())
 }
@@ -84,6 +92,9 @@ mod tests {
         assert!(complete_at(0).unwrap().contains("has not completed a copy"));
         assert_eq!(complete_at(91_000), None);
         assert_eq!(complete_at(70_000).unwrap(), "the copy was last complete 30 s ago");
+        let damaged =
+            [(208, 5), (COMPLETE_TIME_TYPE.0, 99_000), (rows::DAMAGED_RECORDINGS.type_id.0, 1)];
+        assert_eq!(problem(&damaged).unwrap(), "the copy is damaged");
         assert_eq!(problem(&[(208, 5)]), None, "a backup of Aeron does not report its age");
     }
 }

@@ -179,6 +179,14 @@ pub struct BackupStatus {
     pub age_ms: Option<i64>,
     pub error_count: i64,
     pub last_error: Option<String>,
+    /// Length of the files of the feed in the copy.
+    pub feed_bytes: Option<i64>,
+    /// Events in the files of the newest snapshot that the copy has yet to get.
+    pub feed_missing_events: Option<i64>,
+    /// Events of those files that neither the copy nor any member has.
+    pub feed_lost_events: Option<i64>,
+    /// Recordings of the copy that have a hole.
+    pub damaged_recordings: Option<i64>,
 }
 
 /// The state of a member of a cluster.

@@ -137,6 +137,7 @@ impl Node {
     ) -> Result<Self, NodeStartError> {
         config.read_secrets(&os::read_only::read)?;
         check_restore_is_complete(&*ports.files, &config.cluster.member.directory)?;
+        config.services.iter().try_for_each(crate::backup::move_to_feed_directory)?;
         os::process::raise_open_file_limit();
         let (threads, idle) = (config.threads, config.idle);
         let directory = config.driver.directory.path.clone();

@@ -83,6 +83,7 @@ impl ServiceContainer {
         idle: IdleStrategy,
     ) -> Result<Self, ServiceStartError> {
         config.archive_secret.read(&os::read_only::read)?;
+        crate::backup::move_to_feed_directory(&config)?;
         let ports = os::ports(None)?;
         let container = Container::launch(config, aeron, service, &ports, os::clock::now())?;
         let client = ClientThread::spawn(container.client())?;

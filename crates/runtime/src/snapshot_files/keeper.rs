@@ -91,6 +91,7 @@ pub struct Keeper {
     /// Whether this round includes the lost files, and when the next one does.
     retries: (bool, Nanos),
     is_behind: bool,
+    is_of_backup: bool,
     /// The losses and the number of foreign files that the error log has.
     reported: (Vec<Lack>, usize),
     next_report: Nanos,
@@ -123,10 +124,19 @@ impl Keeper {
             searches: Round { below: i64::MAX, next: now },
             retries: (true, now),
             is_behind: false,
+            is_of_backup: false,
             reported: (Vec::new(), 0),
             next_report: now,
             due: now,
         }
+    }
+
+    /// A backup has no retention of its own, so it believes an expiry also while a member is away.
+    /// Files that do not lead to its newest snapshot may be those of an older one.
+    #[must_use]
+    pub const fn for_backup(mut self) -> Self {
+        self.is_of_backup = true;
+        self
     }
 
     /// Wants the files of this snapshot from now on. Older ones that lead to them stay.
@@ -495,7 +505,8 @@ impl Keeper {
         if !self.chain.lacking.contains_key(&number) {
             return;
         }
-        let is_open = search.is_open || search.is_unreadable;
+        let is_believed = self.is_of_backup && search.expired >= search.answered.max(1);
+        let is_open = search.is_open && !is_believed || search.is_unreadable;
         let has_expired = !is_open && search.expired > 0 && search.expired == search.answered;
         if has_expired && self.chain.give_up_expired(number) {
             return;
@@ -539,7 +550,7 @@ impl Keeper {
             self.reported.0 = lost;
         }
         let count = self.chain.foreign().count();
-        if count > 0 && self.reported.1 == 0 {
+        if count > 0 && self.reported.1 == 0 && !self.is_of_backup {
             errors.extend(self.chain.foreign().next().map(|span| {
                 format!(
                     "{} has files that do not lead to the newest event of this feed, and are not \

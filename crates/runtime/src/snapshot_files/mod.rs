@@ -20,6 +20,6 @@ pub use chain::{Lack, Retention};
 pub use disk::{FILE_LENGTH_MAX, Stored, Task};
 pub use events::{Chunk, Content};
 pub use keeper::{Keeper, Place, Summary};
-pub use offline::{Verified, put_back, verify};
+pub use offline::{Verified, put_back, put_back_some, verify};
 pub use search::Wanted;
 pub use writer::Failure;

@@ -57,6 +57,19 @@ pub fn verify(files: &dyn Files, folder: &Path, list: &FileList) -> io::Result<V
 /// # Errors
 /// Any I/O error. The files that were written until then are right.
 pub fn put_back(files: &dyn Files, from: &Path, to: &Path) -> io::Result<usize> {
+    put_back_some(files, from, to, |_| true)
+}
+
+/// Like [`put_back`], but takes only the wanted files of events.
+///
+/// # Errors
+/// Any I/O error.
+pub fn put_back_some(
+    files: &dyn Files,
+    from: &Path,
+    to: &Path,
+    is_wanted: impl Fn(Span) -> bool,
+) -> io::Result<usize> {
     let mut count = 0;
     for (name, _) in disk::list(files, from)? {
         if matches!(name, Name::Expired(_)) && files.entry(&to.join(name.text()))?.is_none() {
@@ -65,6 +78,9 @@ pub fn put_back(files: &dyn Files, from: &Path, to: &Path) -> io::Result<usize> 
             files.sync_directory(to)?;
         }
         let Name::Events(span) = name else { continue };
+        if !is_wanted(span) {
+            continue;
+        }
         let own = read(files, to, span)?;
         let is_whole = |it: &Stored| it.error.is_none() && mend(span, &[&it.bytes]).is_whole();
         if own.as_ref().is_some_and(is_whole) {

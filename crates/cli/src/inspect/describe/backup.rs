@@ -42,8 +42,18 @@ fn progress(backup: &BackupStatus) -> String {
         (None, Some(_)) => "not since the start".to_string(),
         (None, None) => "not reported".to_string(),
     };
+    let counted = |count: Option<i64>, text: &str| {
+        count.filter(|&it| it > 0).map(|it| format!(", {it} {text}")).unwrap_or_default()
+    };
+    let damage = counted(backup.damaged_recordings, "recordings are damaged");
+    let feed = backup.feed_bytes.map(|bytes| {
+        let missing = counted(backup.feed_missing_events, "events to copy");
+        let lost = counted(backup.feed_lost_events, "events on no member");
+        format!("feed       {bytes} bytes in files{missing}{lost}\n")
+    });
+    let feed = feed.unwrap_or_default();
     format!(
-        "log        copied to {}{lag}\ncomplete   {complete}\nerrors     {}\n",
+        "log        copied to {}{lag}{damage}\n{feed}complete   {complete}\nerrors     {}\n",
         backup.position.unwrap_or(0),
         backup.error_count
     )

@@ -40,6 +40,9 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     for damage in &restored.contents.snapshot_damage {
         output::report(format_args!("left out the {}", output::printable(damage)));
     }
+    for damage in restored.contents.covered_damage.iter().chain(&restored.contents.feed.damage) {
+        output::report(format_args!("warning: {}", output::printable(damage)));
+    }
     let (target, end) = (arguments.target.display(), restored.contents.end);
     let already = if restored.is_changed { "" } else { "already " };
     output::report(format_args!("{target} is {already}restored to {end}"));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coracle::backup::{self, Contents, CopyError, Directories, Point};
+use coracle::backup::{self, Contents, CopyError, Directories, FeedFiles, Point};
 use coracle::cluster::directory::LOCK_FILE_NAME;
 use coracle::os::files::OsFiles;
 use coracle::os::read_only;
@@ -47,7 +47,24 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// Makes the copy of `--once` durable, even if options have switched syncs off, and verifies it.
-pub(super) fn after_single_copy(copy: &Directories) -> Result<(), Failure> {
+/// If it is damaged, calls `repair` with the places, and verifies it again.
+pub(super) fn after_single_copy(
+    copy: &Directories,
+    repair: impl FnOnce(&[(i64, i64)]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let mut contents = sync_and_read(copy)?;
+    if !is_intact(&contents) {
+        damage(&contents)
+            .for_each(|text| output::report(format_args!("repairing: {}", printable(text))));
+        repair(&contents.damaged_places)?;
+        contents = sync_and_read(copy)?;
+    }
+    output::report(format_args!("{}", to_text(&contents)));
+    if is_intact(&contents) { Ok(()) } else { Err("the copy is damaged".into()) }
+}
+
+/// The files of the feed are synced as they are written.
+fn sync_and_read(copy: &Directories) -> Result<Contents, Failure> {
     for directory in [&copy.archive, &copy.cluster] {
         for entry in OsFiles.list(directory)? {
             let path = directory.join(&entry.name);
@@ -58,9 +75,7 @@ pub(super) fn after_single_copy(copy: &Directories) -> Result<(), Failure> {
         }
         OsFiles.sync_directory(directory)?;
     }
-    let contents = read(copy).map_err(|error| format!("the copy would not restore: {error}"))?;
-    output::report(format_args!("{}", to_text(&contents)));
-    if is_intact(&contents) { Ok(()) } else { Err("the copy is damaged".into()) }
+    Ok(read(copy).map_err(|error| format!("the copy would not restore: {error}"))?)
 }
 
 fn read(copy: &Directories) -> Result<Contents, CopyError> {
@@ -77,7 +92,8 @@ fn read(copy: &Directories) -> Result<Contents, CopyError> {
 }
 
 fn damage(contents: &Contents) -> impl Iterator<Item = &String> {
-    contents.log_damage.iter().chain(&contents.snapshot_damage)
+    let log = contents.covered_damage.iter().chain(&contents.log_damage);
+    log.chain(&contents.snapshot_damage).chain(&contents.feed.damage)
 }
 
 fn is_intact(contents: &Contents) -> bool {
@@ -89,6 +105,9 @@ fn to_text(contents: &Contents) -> String {
     let mut lines =
         vec![format!("identity   {identity}"), format!("earliest   {}", contents.start)];
     lines.extend(contents.snapshots.iter().map(|point| format!("snapshot   {point}")));
+    let FeedFiles { count, bytes, lost, .. } = &contents.feed;
+    lines.extend((*count > 0).then(|| format!("feed       {count} files, {bytes} bytes")));
+    lines.extend(lost.iter().map(|text| format!("lost       {text}")));
     lines.extend(damage(contents).map(|text| format!("damage     {}", printable(text))));
     let verdict = if is_intact(contents) { "is intact, and" } else { "is damaged, but" };
     lines.push(format!("the copy {verdict} restores up to {}", contents.end));
@@ -106,6 +125,7 @@ fn to_json(contents: &Contents) -> Value {
         "start": point(&contents.start),
         "end": point(&contents.end),
         "snapshots": contents.snapshots.iter().map(point).collect::<Vec<_>>(),
+        "feed": {"files": contents.feed.count, "bytes": contents.feed.bytes, "lost": contents.feed.lost},
         "errors": damage(contents).collect::<Vec<_>>(),
     })
 }

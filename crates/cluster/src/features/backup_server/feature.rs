@@ -2,10 +2,13 @@
 //! [`Backups`]. Also passes this member's state, which is
 //! needed for the replies.
 
-use consensus::{ElectionState, MemberId, ModuleState};
+use consensus::{ClusterSessionId, ElectionState, MemberId, ModuleState};
 use runtime::{Halt, Nanos, Now, Work};
+use wire::cluster::egress::EventCode;
+use wire::cluster::files::FileRequest;
+use wire::message::Message as _;
 
-use super::Backups;
+use super::{Backups, refusal_warning};
 use crate::features::backup_server::MemberStatus;
 use crate::features::backup_server::request::{FromBackup, Request};
 use crate::features::{Feature, Member};
@@ -49,8 +52,9 @@ impl Feature for Backups {
         if !is_active {
             self.retain_member_requests();
         }
+        let files = self.pass_on_file_requests(member, now);
         if self.is_empty() || member.facts.is_identity_awaited {
-            return Ok(Work::NONE);
+            return Ok(files);
         }
         let counter = member.gauges.get_mut(Gauge::CommitPosition).map_or(-1, |it| it.id().0);
         let status = MemberStatus {
@@ -67,7 +71,43 @@ impl Feature for Backups {
         let report = |text| member.errors.report(Event::NotAnswered(text));
         let done = self.advance(&status, &mut *member.clients.authenticator, now, report);
         let next = if self.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };
-        Ok(Work::done(done).due(next))
+        Ok(files.and(Work::done(done).due(next)))
+    }
+}
+
+impl Backups {
+    /// Passes the authorised requests for files on to the containers.
+    fn pass_on_file_requests(&mut self, member: &mut Member, now: Now) -> Work {
+        while let Some(request) = member.peers.next_for_file() {
+            self.session_count += 1;
+            let deadline = now.mono + member.settings.consensus.timeouts.session_timeout;
+            self.files.add(ClusterSessionId(-self.session_count), request, deadline);
+        }
+        let Member { clients, facts, errors, settings, config, .. } = member;
+        let (is_ipc_allowed, mut done) = (config.channels.ingress_ipc_allowed, 0);
+        self.files.advance(&mut *clients.authenticator, now, |it, is_authorised| {
+            done += 1;
+            let template = settings.egress.as_ref();
+            let channel = channels::refine_response_channel(&it.channel, template, is_ipc_allowed);
+            match (FileRequest::decode(&it.request), channel) {
+                _ if !is_authorised => {
+                    let text = refusal_warning(EventCode::AuthenticationRejected);
+                    errors.report(Event::NotAnswered(text.to_string()));
+                }
+                (Ok(request), Ok(channel)) => {
+                    let (response_channel, member_id) = (channel.as_bytes(), -1);
+                    facts.file_requests.push(&FileRequest {
+                        response_channel,
+                        member_id,
+                        ..request
+                    });
+                }
+                (_, Err(error)) => errors.report(Event::InvalidChannel(error)),
+                (Err(_), _) => {}
+            }
+        });
+        let next = if self.files.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };
+        Work::done(done).due(next)
     }
 }
 

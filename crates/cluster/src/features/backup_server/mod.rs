@@ -9,9 +9,10 @@
 //! ```
 //! The backup sends on the consensus stream. The member replies on the channel and stream that the
 //! query names. The backup then copies the recordings from the archive of that member. Followers
-//! answer like the leader.
+//! answer like the leader. The files that a snapshot names come from the containers of any member.
 
 mod feature;
+mod files;
 mod reply;
 mod session;
 
@@ -38,6 +39,7 @@ const SEND_ATTEMPTS: usize = 3;
 #[derive(Default)]
 pub struct Backups {
     requesters: Vec<Requester>,
+    files: files::FileSessions,
     /// Number of sessions since the start. Session `n` has the id `-n`, so that the authenticator
     /// can distinguish these sessions from those of clients.
     session_count: i64,

@@ -31,6 +31,7 @@ use asker::Asker;
 pub(super) use feature::RepairFeature;
 use giver::Giver;
 use survey::Survey;
+pub(crate) use survey::reports;
 
 wire::counters! {
     pub const COUNTERS;

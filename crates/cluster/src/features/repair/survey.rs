@@ -142,7 +142,10 @@ impl Survey {
 }
 
 /// The reports of the archive `archive_id`, or of all archives of this driver if that is `None`.
-fn reports(handle: &Handle, archive_id: Option<i64>) -> impl Iterator<Item = CorruptionKey> {
+pub(crate) fn reports(
+    handle: &Handle,
+    archive_id: Option<i64>,
+) -> impl Iterator<Item = CorruptionKey> {
     let counters = handle.counters();
     let ids = counters.ids().filter(|&id| counters.type_id(id) == Some(CounterTypeId(TYPE_ID)));
     let keys = ids.filter_map(|id| CorruptionKey::decode(&counters.record(id)?.key).ok());

@@ -53,6 +53,21 @@ pub(crate) enum BackupError {
     Purged { member: i32, start: i64, end: i64 },
     #[error("the member has deleted the log after its snapshot at {0}: asking for a newer one")]
     SnapshotOutdated(i64),
+    #[error(
+        "the copy of the log has a hole at {position}, and member {member} cannot give that part: \
+         asking the other members"
+    )]
+    PieceLacking { member: i32, position: i64 },
+    #[error(
+        "the copy of the log has a hole at {0}, and no member can give that part: keep this copy, \
+         and start a backup with an empty directory"
+    )]
+    BeyondRepair(i64),
+    #[error(
+        "the log of member {member} has a hole at {position}, which the copy has yet to pass: \
+         asking the other members"
+    )]
+    SourceHole { member: i32, position: i64 },
     #[error("the member has ended the replay of its log")]
     LogEnded,
     #[error("the copy of the log makes no progress")]

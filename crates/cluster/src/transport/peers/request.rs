@@ -44,6 +44,18 @@ pub struct Request {
     pub credentials: Vec<u8>,
 }
 
+/// A request for a file of a snapshot, which a backup or a standby has appended to a request for a
+/// heartbeat.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ForFile {
+    /// Has the credentials.
+    pub(crate) sender: Request,
+    /// The encoded `FileRequest`.
+    pub(crate) request: Vec<u8>,
+    /// Its response channel, restricted to the sender's key.
+    pub(crate) channel: String,
+}
+
 /// What a backup or a standby requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {

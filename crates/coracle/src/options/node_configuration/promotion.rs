@@ -157,12 +157,18 @@ pub(crate) fn prepare(
         // The standby may have copied more until it ended.
         let contents = if was_running { check_copy(config, &settings)? } else { contents };
         complete_terms(&contents, directory)?;
+        let end = contents.end;
+        // Without the old cluster there is no better copy, so lacking events are no obstacle.
+        let files: Arc<dyn Files> = Arc::new(OsFiles);
+        match contents.with_feed(&files, &Directories::of_node(config)) {
+            Ok(contents) => contents.feed.damage.iter().for_each(|text| report(text)),
+            Err(error) => report(&format!("cannot check the feed: {error}")),
+        }
         report(&format!(
             "promoting {} to the only member of a new cluster. Messages that the old cluster \
-             committed after {} are lost, even if clients got answers. Do not start the old \
+             committed after {end} are lost, even if clients got answers. Do not start the old \
              members with their directories again",
             directory.display(),
-            contents.end
         ));
     }
     Ok(Some(change(lock)))

@@ -18,4 +18,12 @@ crate::counters! {
     SOURCE_POSITION = 991, "ClusterBackup source log position";
     /// The member from which the backup copies; -1 while there is none.
     SOURCE_MEMBER = 992, "ClusterBackup source member id";
+    /// Length of the files of the feed in the copy.
+    FEED_BYTES = 993, "ClusterBackup feed bytes" => "backup_feed_bytes";
+    /// Events in the files of the newest snapshot that the copy has yet to get.
+    FEED_MISSING = 994, "ClusterBackup feed missing events" => "backup_feed_missing_events";
+    /// Events of those files that neither the copy nor any member has.
+    FEED_LOST = 995, "ClusterBackup feed lost events" => "backup_feed_lost_events";
+    /// Recordings of the copy that have a hole.
+    DAMAGED_RECORDINGS = 996, "ClusterBackup damaged recordings" => "backup_damaged_recordings";
 }

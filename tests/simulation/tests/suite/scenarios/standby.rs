@@ -5,6 +5,7 @@ use std::path::Path;
 use cluster::recording_log::RecordingLog;
 use sim::HostId;
 
+use super::backup::{SAFE, await_new_completion, await_report, damage_copy, emit, feed_files};
 use super::replacement::replace;
 use super::script::Script;
 
@@ -197,4 +198,38 @@ fn a_standby_finds_machines_that_have_replaced_members() {
     script.echo(b"hello");
     script.await_equal_services(&[0, STANDBY]);
     script.finish();
+}
+
+#[test]
+fn a_standby_that_starts_where_the_log_ends_at_a_snapshot_is_complete_only_with_the_feed() {
+    for (seed, wire) in (60..).zip(["", "\nwire keys", "\nsecret yes"]) {
+        let mut script = cluster(seed, 1, &format!("{SAFE}{wire}"));
+        emit(&mut script);
+        // The session of the client ends meanwhile.
+        script.run(15_000);
+        script.snapshot();
+        let (leader, host) = (script.leader(), script.backup_host().unwrap());
+        let leader = script.host(leader);
+        let files = feed_files(&mut script, leader);
+        script.start_backup();
+        await_new_completion(&mut script);
+        script.stop_backup(true);
+        assert!(files.len() > 1 && feed_files(&mut script, host) == files, "{wire}");
+    }
+}
+
+#[test]
+fn a_standby_copies_a_damaged_snapshot_again_before_its_service_loads_it() {
+    let mut script = cluster(63, 1, SAFE);
+    emit(&mut script);
+    script.snapshot();
+    script.start_backup();
+    await_new_completion(&mut script);
+    script.stop_backup(true);
+    ["/archive/1-0.rec", "/archive/2-0.rec"].iter().for_each(|it| damage_copy(&mut script, it, 40));
+    script.start_backup();
+    await_report(&mut script, "a snapshot is damaged");
+    await_new_completion(&mut script);
+    script.await_equal_services(&[0, STANDBY]);
+    assert_eq!(script.backup_exit(), None);
 }

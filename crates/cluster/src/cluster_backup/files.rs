@@ -1,0 +1,351 @@
+//! Keeps the files that the snapshots of the copy name: the feed of each service.
+//!
+//! A backup has a [`Keeper`] for each service. In a standby each container has its own, and writes
+//! the later files itself. The standby then only passes its requests on, and watches its counters.
+
+use std::collections::BTreeMap;
+
+use client::Handle;
+use consensus::{RecordingId, SnapshotEntry, SourceIdentity};
+use runtime::point::is_bug_injected;
+use runtime::snapshot_files::{Keeper, Retention, Wanted};
+use runtime::{Halt, Nanos, Now, Ports, Work};
+use wire::cluster::backup::HeartbeatResponse;
+use wire::cluster::files::{FileKind, FileList, FilePiece, FileRequest, feed_folder};
+use wire::counters::table::{CounterRow, backup as rows, service};
+use wire::message::Message as _;
+use wire::position::Position;
+
+use super::Config;
+use super::file_lists::FileLists;
+use super::file_requests::{FileRequests, PIECE_STREAM, response_channel};
+use super::running::Running;
+use crate::members::ClusterMember;
+use crate::snapshots::remote::Source;
+
+/// How often the counters of a standby's containers are read.
+const COUNTER_INTERVAL: Nanos = Nanos::from_millis(50);
+/// A keeper reads its files in pieces that suit this rate, in bytes per second.
+const READ_RATE: i64 = 32 << 20;
+
+/// Whether the copy has the files of the wanted snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FileState {
+    /// All are there and durable, except for those that no member has.
+    Whole,
+    Copying,
+    /// Nothing has come for the progress timeout.
+    Stuck,
+    /// The members cannot give files.
+    Unsupported,
+}
+
+pub(super) struct SnapshotFiles {
+    ports: Ports,
+    is_standby: bool,
+    /// The services that have a part in the wanted snapshot, by their ids.
+    services: BTreeMap<i32, ServiceFiles>,
+    lists: FileLists,
+    requests: FileRequests,
+    /// Whether a member has shown that it cannot give files, and whether one has given a piece.
+    has_old_member: bool,
+    has_piece: bool,
+    /// The progress at its last change, and the time of that. `None` while the files are whole.
+    advanced: Option<(Progress, Nanos)>,
+    is_stuck: bool,
+    next_reading: Nanos,
+}
+
+struct ServiceFiles {
+    /// The service's part of the newest snapshot, and of the oldest one that is kept.
+    newest: RecordingId,
+    oldest: Option<RecordingId>,
+    /// `None` in a standby, and until a snapshot names a file.
+    keeper: Option<Box<Keeper>>,
+    /// The keeper's id of its last request, and the id with which that was sent. Those of several
+    /// keepers may be equal.
+    asked: Option<(i64, i64)>,
+    /// The part that `progress` refers to.
+    examined: Option<RecordingId>,
+    progress: Progress,
+}
+
+/// How far the files of one service, or of all, have come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Progress {
+    is_whole: bool,
+    bytes: i64,
+    missing_events: i64,
+    lost_events: i64,
+}
+
+impl SnapshotFiles {
+    pub(super) fn new(ports: &Ports, is_standby: bool) -> Self {
+        Self {
+            ports: ports.clone(),
+            is_standby,
+            services: BTreeMap::new(),
+            lists: FileLists::default(),
+            requests: FileRequests::default(),
+            has_old_member: false,
+            has_piece: false,
+            advanced: None,
+            is_stuck: false,
+            next_reading: Nanos(i64::MIN),
+        }
+    }
+
+    /// Wants the files of the newest of these snapshots. Of equal entries the last one counts.
+    pub(super) fn want(&mut self, entries: &[SnapshotEntry]) {
+        let newest = entries.iter().map(|entry| entry.position).max();
+        for entry in entries.iter().filter(|it| Some(it.position) == newest && it.service_id >= 0) {
+            let newest = entry.recording_id;
+            let new = || ServiceFiles {
+                newest,
+                oldest: None,
+                keeper: None,
+                asked: None,
+                examined: None,
+                progress: Progress::default(),
+            };
+            self.services.entry(entry.service_id).or_insert_with(new).newest = newest;
+        }
+    }
+
+    /// Deletes the files that had expired when the snapshot at `oldest` was taken. Call this only
+    /// once recording.log durably names no older one.
+    pub(super) fn keep_from(&mut self, entries: &[SnapshotEntry], oldest: Position) {
+        for entry in entries.iter().filter(|it| it.position == oldest) {
+            let files = self.services.get_mut(&entry.service_id).filter(|it| it.keeper.is_some());
+            files.into_iter().for_each(|it| it.oldest = Some(entry.recording_id));
+        }
+    }
+
+    /// Whether no deletion is still to begin or under way.
+    pub(super) fn is_pruned(&self) -> bool {
+        self.services.values().all(|it| it.oldest.is_none())
+    }
+
+    /// The container of a standby can also copy from members of an earlier version, as a client.
+    pub(super) fn on_source(&mut self, source: &Source) {
+        if self.is_standby {
+            self.has_old_member = source.identity == SourceIdentity::Unreported;
+        }
+    }
+
+    pub(super) fn state(&self) -> FileState {
+        let is_whole = |it: &ServiceFiles| it.examined == Some(it.newest) && it.progress.is_whole;
+        let is_whole = self.services.values().all(is_whole);
+        if is_whole || is_bug_injected("backup-without-feed") {
+            FileState::Whole
+        } else if !self.is_stuck {
+            FileState::Copying
+        } else if self.has_old_member && !self.has_piece {
+            FileState::Unsupported
+        } else {
+            FileState::Stuck
+        }
+    }
+
+    /// Why the files do not come.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let failure = self.services.values().find_map(|it| it.keeper.as_ref()?.failure());
+        let cause = match (self.state(), failure) {
+            (FileState::Whole | FileState::Copying, _) => return None,
+            (_, Some(failure)) => failure.to_string(),
+            (FileState::Unsupported, _) => {
+                "members of Aeron or of an earlier version cannot give its files".to_string()
+            }
+            (FileState::Stuck, _) if self.is_standby => {
+                "the services neither write its files, nor get them from a member".to_string()
+            }
+            (FileState::Stuck, _) => "no member sends its files".to_string(),
+        };
+        Some(format!("the copy has log and snapshots, but lacks events of the feed: {cause}"))
+    }
+
+    /// Passes on the request of a standby's container.
+    pub(super) fn relay(&mut self, message: &[u8], config: &Config, credentials: &[u8]) {
+        if let Ok(request) = FileRequest::decode(message) {
+            self.requests.push(&request, config, credentials);
+        }
+    }
+
+    fn total(&self) -> Progress {
+        let all = || self.services.values().map(|it| it.progress);
+        Progress {
+            is_whole: all().all(|it| it.is_whole),
+            bytes: all().map(|it| it.bytes).sum(),
+            missing_events: all().map(|it| it.missing_events).sum(),
+            lost_events: all().map(|it| it.lost_events).sum(),
+        }
+    }
+
+    /// Returns whether the files have just become stuck.
+    fn watch_progress(&mut self, timeout: Nanos, now: Nanos) -> bool {
+        // A standby writes new files all the time, so their length shows no progress.
+        let progress = Progress { bytes: 0, ..self.total() };
+        if self.state() == FileState::Whole {
+            self.advanced = None;
+        } else if self.advanced.is_none_or(|(known, _)| known != progress) {
+            self.advanced = Some((progress, now));
+        }
+        let is_stuck = self.advanced.is_some_and(|(_, at)| now >= at + timeout);
+        !std::mem::replace(&mut self.is_stuck, is_stuck) && is_stuck
+    }
+}
+
+impl ServiceFiles {
+    /// Steps the keeper of a backup. `new_keeper` is called once a snapshot names a file.
+    fn keep(
+        &mut self,
+        (lists, members): (&FileLists, &[ClusterMember]),
+        new_keeper: impl FnOnce() -> Box<Keeper>,
+        (now, errors): (Nanos, &mut Vec<String>),
+    ) -> Work {
+        let unexamined = lists.get(self.newest).filter(|_| self.examined != Some(self.newest));
+        if let Some(list) = unexamined {
+            (self.examined, self.progress.is_whole) = (Some(self.newest), true);
+            // The snapshot of another member may be older than one whose files were wanted before.
+            if list.end.number > self.keeper.as_ref().map_or(0, |it| it.end().number) {
+                self.keeper.get_or_insert_with(new_keeper).adopt(list);
+            }
+        }
+        let Some(keeper) = &mut self.keeper else { return Work::NONE };
+        if !members.is_empty() {
+            keeper.set_sources(&members.iter().map(|it| it.id.0).collect::<Vec<_>>());
+        }
+        if let Some(list) = self.oldest.and_then(|id| lists.get(id)) {
+            keeper.expire(Retention { number_min: list.start().number, ..Retention::ALL });
+            self.oldest.take_if(|_| keeper.summary().is_durable);
+        }
+        let (work, summary) = (keeper.poll(now, errors), keeper.summary());
+        self.progress = Progress {
+            is_whole: summary.is_complete(),
+            bytes: summary.bytes.cast_signed(),
+            missing_events: summary.missing_events,
+            lost_events: summary.lost_events,
+        };
+        work
+    }
+
+    fn on_piece(&mut self, piece: &FilePiece<'_>, now: Nanos) {
+        let asked = self.asked.filter(|(_, sent)| *sent == piece.correlation_id);
+        if let (Some(keeper), Some((correlation_id, _))) = (&mut self.keeper, asked) {
+            keeper.on_piece(&FilePiece { correlation_id, ..*piece }, now);
+        }
+    }
+
+    /// Reads the counters of a standby's container.
+    fn observe(&mut self, list: &FileList, handle: &Handle, key: [i32; 2]) {
+        let (counters, key) = (handle.counters(), key.map(i32::to_le_bytes).concat());
+        let value = |row: &CounterRow| {
+            let ids = counters.ids().filter(|&id| counters.type_id(id) == Some(row.type_id));
+            let mut records = ids.filter_map(|id| counters.record(id));
+            records.find(|it| it.key.starts_with(&key)).map_or(0, |it| it.value)
+        };
+        // A file is written with the event that follows it. The service may be behind the snapshot.
+        let needed = if list.end.number > 0 { list.end.number + 1 } else { 0 };
+        let behind = (needed - value(service::FEED_NEWEST)).max(0);
+        let lacks = [behind, value(service::FEED_GAPS), value(service::FEED_WRITE_FAILURE)];
+        self.examined = Some(self.newest);
+        self.progress = Progress {
+            is_whole: lacks == [0; 3],
+            bytes: value(service::FEED_BYTES),
+            missing_events: value(service::FEED_MISSING) + behind,
+            lost_events: value(service::FEED_LOST),
+        };
+    }
+}
+
+impl Running {
+    /// Advances the files, and publishes how far they are.
+    pub(super) fn poll_files(&mut self, now: Now) -> Result<Work, Halt> {
+        if is_bug_injected("backup-without-feed") {
+            self.lacks_files = false;
+            return Ok(Work::NONE);
+        }
+        let (handle, mut errors) = (self.client.handle(), Vec::new());
+        let SnapshotFiles {
+            services, lists, requests, has_old_member, has_piece, is_standby, ..
+        } = &mut self.files;
+        let wanted = services.values().flat_map(|it| [Some(it.newest), it.oldest]).flatten();
+        let read = lists.poll(wanted, (&mut self.archive, &handle), &mut self.cleanup, now);
+        let received = requests.poll((&self.config, &self.members.members), &handle, |message| {
+            *has_old_member |= !*is_standby && HeartbeatResponse::decode(message).is_ok();
+            let Ok(piece) = FilePiece::decode(message) else { return };
+            *has_piece = true;
+            services.values_mut().for_each(|files| files.on_piece(&piece, now.mono));
+        });
+        let mut work = Work::done(read + received.map_err(super::failed)?);
+        match self.files.is_standby {
+            true => self.observe_containers(&handle, now),
+            false => work = work.and(self.step_keepers(now, &mut errors)?),
+        }
+        if self.files.watch_progress(self.config.progress_timeout, now.mono) {
+            errors.extend(self.files.obstacle());
+        }
+        errors.iter().for_each(|text| self.record_error(text, now));
+        if !self.has_unrecorded_snapshot() {
+            self.lacks_files = self.files.state() != FileState::Whole;
+        }
+        let total = self.files.total();
+        self.gauges.set(rows::FEED_BYTES, total.bytes);
+        self.gauges.set(rows::FEED_MISSING, total.missing_events);
+        self.gauges.set(rows::FEED_LOST, total.lost_events);
+        Ok(work)
+    }
+
+    fn observe_containers(&mut self, handle: &Handle, now: Now) {
+        let SnapshotFiles { services, lists, next_reading, .. } = &mut self.files;
+        if now.mono < *next_reading {
+            return;
+        }
+        *next_reading = now.mono + COUNTER_INTERVAL;
+        let count = self.feed.as_ref().map_or(0, |feed| feed.service_count());
+        // The standby does not run the other services of the cluster.
+        services.retain(|id, _| usize::try_from(*id).is_ok_and(|id| id < count));
+        for (service_id, files) in services {
+            if let Some(list) = lists.get(files.newest) {
+                files.observe(list, handle, [self.config.cluster_id, *service_id]);
+            }
+        }
+    }
+
+    fn step_keepers(&mut self, now: Now, errors: &mut Vec<String>) -> Result<Work, Halt> {
+        let SnapshotFiles { ports, services, lists, requests, .. } = &mut self.files;
+        let (config, mut work) = (&self.config, Work::NONE);
+        for (&service_id, files) in services {
+            let new_keeper = || {
+                let folder = config.directory.join(feed_folder(service_id));
+                Box::new(Keeper::new(ports, folder, READ_RATE, now.mono).for_backup())
+            };
+            let known = (&*lists, &self.members.members[..]);
+            work = work.and(files.keep(known, new_keeper, (now.mono, errors)));
+            let Some(keeper) = &mut files.keeper else { continue };
+            if let Some(failure) = keeper.failure().filter(|it| it.is_fatal) {
+                return Err(super::failed(failure));
+            }
+            if let Some(Wanted { correlation_id, source_id, name }) = keeper.take_request() {
+                let repeated = files.asked.filter(|(own, _)| *own == correlation_id);
+                let new = || (correlation_id, self.client.handle().next_correlation_id().0);
+                let (_, correlation_id) = *files.asked.insert(repeated.unwrap_or_else(new));
+                let channel = response_channel(config);
+                let request = FileRequest {
+                    correlation_id,
+                    offset: 0,
+                    cluster_id: config.cluster_id,
+                    member_id: -1,
+                    source_id,
+                    service_id,
+                    kind: FileKind::Events,
+                    response_stream_id: PIECE_STREAM.0,
+                    name: name.as_bytes(),
+                    response_channel: channel.as_bytes(),
+                };
+                requests.push(&request, config, self.archive_config.secret.bytes());
+            }
+        }
+        Ok(work)
+    }
+}
