@@ -114,13 +114,16 @@ tests:
           - {labels: '{alertname="CoracleKeyExpiring", instance="29 days"}', value: 1}
           - {labels: '{alertname="CoracleKeyFileInvalid", instance="cut"}', value: 1}
           - {labels: '{alertname="CoraclePeersRefused", instance="always"}', value: 1}
-  - name: a member has to copy the events that it lacks, and a standby does not
+  - name: a member that copies events is reported only if that takes long, and a loss at once
     interval: 1m
     input_series:
-      - {series: 'coracle_service_feed_gaps{instance="member"}', values: 1x40}
-      - {series: 'coracle_member_role{instance="member"}', values: 0x40}
-      - {series: 'coracle_service_feed_gaps{instance="standby"}', values: 1x40}
+      - {series: 'coracle_service_feed_missing_events{instance="member"}', values: 9x40}
+      - {series: 'coracle_service_feed_missing_events{instance="quick"}', values: 9x10 0x30}
+      - {series: 'coracle_service_feed_lost_events{instance="member"}', values: 0 5x40}
     promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"CoracleFeed.*", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="CoracleFeedEventsLost"}', value: 1}]
       - expr: count by (instance) (ALERTS{alertname="CoracleFeedIncomplete", alertstate="firing"})
         eval_time: 31m
         exp_samples: [{labels: '{instance="member"}', value: 1}]

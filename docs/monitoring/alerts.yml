@@ -152,11 +152,29 @@ groups:
         annotations:
           summary: "A recipient of reports of cluster {{ $labels.cluster_id }} does not keep up"
       - alert: CoracleFeedIncomplete
-        expr: coracle_service_feed_gaps > 0 and on (instance) coracle_member_role
+        expr: coracle_service_feed_missing_events > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot copy events that it lacks"
+      - alert: CoracleFeedEventsLost
+        expr: coracle_service_feed_lost_events > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} events of the feed of cluster {{ $labels.cluster_id }} are lost"
+      - alert: CoracleFeedUnwritable
+        expr: coracle_service_feed_write_failure > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its feed"
+      - alert: CoracleFeedForeignFiles
+        expr: coracle_service_feed_foreign_files > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The feed of {{ $labels.instance }} has files of another history"
       - alert: CoracleKeyExpiring
         expr: coracle_encryption_shortest_validity_seconds < 30 * 86400
         labels: {severity: warning}
