@@ -23,6 +23,7 @@ pub(crate) mod link;
 pub(crate) mod log_reader;
 pub(crate) mod mark;
 pub(crate) mod query_link;
+mod resource;
 pub(crate) mod service_client;
 
 use client::{Client, Connecting, Handle, Pending, Publication, Subscription};
@@ -41,6 +42,7 @@ use crate::container::event_log::{Activity, ServiceEvents};
 use crate::container::later_snapshot::LaterSnapshot;
 use crate::container::link::ModuleLink;
 use crate::container::mark::{MarkFileError, ServiceMark};
+use crate::container::resource::Resource;
 use crate::container::service_client::ServiceClient;
 use crate::fingerprints::Gate;
 use crate::fingerprints::receipt::{self, Receipts};
@@ -57,9 +59,6 @@ pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from anothe
 
 /// Time limit for sending the last acknowledgements.
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
-/// If the driver has no space for a stream, the stream is requested again after this time. The
-/// driver logs an error for each attempt.
-const NO_SPACE_RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// An [`Agent`] that runs one service and never blocks. A node with several services has a
 /// container for each.
@@ -104,14 +103,6 @@ struct Preparing {
     subscription: Resource<Subscription>,
 }
 
-/// A resource that the driver is creating, or has created.
-enum Resource<T> {
-    Pending(Pending<T>),
-    /// The driver has no space for the resource, which is requested again at this time.
-    NoSpace(Nanos),
-    Ready(T),
-}
-
 struct Running {
     handle: Handle,
     counters: ContainerCounters,
@@ -142,26 +133,6 @@ impl Stage {
             Self::Active(_) => Activity::Active,
             Self::Ending { .. } => Activity::Ending,
         }
-    }
-}
-
-impl<T> Resource<T> {
-    /// Returns whether the driver has created the resource. If the driver had no space for the
-    /// resource, calls `request` after a delay to try again.
-    fn poll(&mut self, now: Now, request: impl FnOnce() -> Pending<T>) -> Result<bool, Halt> {
-        match self {
-            Self::Pending(pending) => match pending.poll() {
-                Ok(None) => {}
-                Ok(Some(value)) => *self = Self::Ready(value),
-                Err(error) if error.is_no_space() => {
-                    *self = Self::NoSpace(now.mono + NO_SPACE_RETRY_INTERVAL);
-                }
-                Err(error) => return Err(failed(error)),
-            },
-            Self::NoSpace(retry_at) if *retry_at <= now.mono => *self = Self::Pending(request()),
-            Self::NoSpace(_) | Self::Ready(_) => {}
-        }
-        Ok(matches!(self, Self::Ready(_)))
     }
 }
 

@@ -1,8 +1,8 @@
 //! [`Chain`]: which files belong to this history, which are lacking, and which may be deleted. It
 //! does no I/O.
 //!
-//! A mark is *proven* if it is the end of the feed, if the snapshot lists it, or if it begins a file
-//! whose last mark is proven. Only files with a proven last mark become links.
+//! A mark is *proven* if it is the end of the feed, if the snapshot lists it, or if it begins a
+//! file whose last mark is proven. Only files with a proven last mark become links.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,7 +65,8 @@ pub(super) struct Chain {
     pub(super) links: BTreeMap<i64, Listed>,
     pub(super) lacking: BTreeMap<i64, Lacking>,
     pub(super) bytes: u64,
-    /// Files that are not proven, with their lengths: ahead of the replay, before a gap, or foreign.
+    /// Files that are not proven, with their lengths: ahead of the replay, before a gap, or
+    /// foreign.
     strays: BTreeMap<Span, u64>,
     /// The notes of losses in the folder.
     notes: BTreeSet<Span>,

@@ -232,7 +232,8 @@ impl Keeper {
         Ok((span, self.reader.run(move |_, _| Ok(copy()))))
     }
 
-    /// Where the event after this number is. `None` until the folder is listed, and after the files.
+    /// Where the event after this number is. `None` until the folder is listed, and after the
+    /// files.
     #[must_use]
     pub fn place(&self, after: i64) -> Option<Place> {
         let start = self.chain.start().number;
@@ -311,7 +312,8 @@ impl Keeper {
         }
     }
 
-    /// Appends messages for the error log to `errors`. Reports work if the summary may have changed.
+    /// Appends messages for the error log to `errors`. Reports work if the summary may have
+    /// changed.
     #[inline]
     pub fn poll(&mut self, now: Nanos, errors: &mut Vec<String>) -> Work {
         if now < self.due { Work::NONE.due(self.due) } else { self.step(now, errors) }

@@ -1,5 +1,5 @@
-//! [`Search`]: one attempt to get a file. It reads the own copy, then asks one source after another,
-//! until their bytes together give the whole file.
+//! [`Search`]: one attempt to get a file. It reads the own copy, then asks one source after
+//! another, until their bytes together give the whole file.
 
 use std::io;
 use std::sync::Arc;
@@ -91,8 +91,8 @@ impl Search {
         }
     }
 
-    /// Whether `content` has to be written. Bytes that could not be read may still be right, so only
-    /// a whole file replaces them.
+    /// Whether `content` has to be written. Bytes that could not be read may still be right, so
+    /// only a whole file replaces them.
     pub(super) fn is_better(&self, content: &Content) -> bool {
         match self.is_unreadable {
             true => content.is_whole(),

@@ -1,5 +1,5 @@
-//! Passes on requests for the files of snapshots (docs/internals/feed.md), with or without a leader.
-//! The files themselves go from container to container.
+//! Passes on requests for the files of snapshots (docs/internals/feed.md), with or without a
+//! leader. The files themselves go from container to container.
 //!
 //! ```text
 //! container --> module --consensus stream--> module --> container
