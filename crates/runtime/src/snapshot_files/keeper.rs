@@ -488,7 +488,9 @@ impl Keeper {
     fn conclude(&mut self, mut search: Search, now: Nanos) {
         let number = search.link.last.number;
         let link = self.chain.links.get(&number).filter(|it| it.span == search.link);
-        let Some(hope) = link.and(self.chain.lacking.get(&number)).map(|it| it.hope) else {
+        let Some(hope) =
+            self.chain.lacking.get(&number).filter(|_| link.is_some()).map(|it| it.hope)
+        else {
             return;
         };
         if let Some((span, content)) = search.found.take().filter(|it| self.chain.accepts(it.0)) {
