@@ -39,6 +39,8 @@ pub use outbox::{Outbox, OutboxError, OutboxLimits};
 pub use service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
 pub use snapshot::SnapshotWriter;
 pub use state::hash::StateHasher;
+#[doc(hidden)]
+pub use state::timeline::Timeline;
 pub use state::timers::Timers;
 pub use trace::Payload;
 pub use wire::cluster::{CloseReason, Role, TimeUnit};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use client::Handle;
 use cluster_service::cluster::Event;
 use cluster_service::trace::{LogEvent, Output};
-use cluster_service::{Cluster, ClusterSessionId, SendError};
+use cluster_service::{Cluster, ClusterSessionId, SendError, Timeline};
 use wire::position::{Position, StreamId};
 
 use crate::instance::Observation;
@@ -21,6 +21,7 @@ use crate::setup::Setup;
 pub(crate) struct Entry {
     pub(crate) event: LogEvent,
     pub(crate) context: Event,
+    pub(crate) timeline: Option<Timeline>,
     /// The open sessions, ascending.
     pub(crate) sessions: Vec<ClusterSessionId>,
     /// The response channel and stream of each session, in the same order.
@@ -39,7 +40,15 @@ impl Entry {
         };
         let channels = sessions.iter().map(channel_of).collect();
         let (context, longest_message) = (cluster.event(), cluster.longest_message());
-        Self { event, context, sessions, channels, longest_message, queries: Vec::new() }
+        Self {
+            event,
+            context,
+            sessions,
+            channels,
+            longest_message,
+            timeline: cluster.timeline(),
+            queries: Vec::new(),
+        }
     }
 }
 

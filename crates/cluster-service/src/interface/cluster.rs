@@ -167,8 +167,18 @@ impl<'a> Cluster<'a> {
             .with_timeline(*timeline)
     }
 
+    /// What a tool needs in order to repeat this event with [`Cluster::with_timeline`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn timeline(&self) -> Option<Timeline> {
+        self.timeline.map(|it| it.at(self.event.millis()))
+    }
+
+    /// Sets the timeline by which idempotency keys age.
+    #[doc(hidden)]
     #[inline]
-    pub(crate) fn with_timeline(self, timeline: Option<&'a Timeline>) -> Self {
+    #[must_use]
+    pub fn with_timeline(self, timeline: Option<&'a Timeline>) -> Self {
         Self { timeline, ..self }
     }
 

@@ -24,8 +24,9 @@ impl Stretch {
     }
 }
 
+/// Where the time of the log has jumped, and by how much.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Timeline {
+pub struct Timeline {
     /// Ascending. Before the first, running time is the time of the log.
     stretches: Vec<Stretch>,
     /// Set from format 5 on. Keys are stamped with the running time plus this, which continues the
@@ -42,6 +43,11 @@ impl Timeline {
             Some(lead) => self.last().running_at(time).saturating_add(lead),
             None => time,
         }
+    }
+
+    /// A timeline that knows only the time of keys at an event with this time.
+    pub(crate) fn at(&self, time: i64) -> Self {
+        Self { key_lead: Some(self.key_time(time).saturating_sub(time)), ..Self::default() }
     }
 
     /// Events with a time below the result are older than `age` at the last event, at `time`.

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 #![allow(clippy::print_stdout)]
 
+mod keys;
 mod service;
 
 use coracle_service_test::{Failure, FailureKind, Fault, Simulation};
