@@ -2,6 +2,7 @@
 
 mod documents;
 mod folders;
+mod guarantees;
 mod imports;
 mod licences;
 mod messages;
@@ -77,6 +78,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     problems.extend(files.iter().flat_map(folders::check));
     problems.extend(imports::check(&files)?);
     problems.extend(documents::check(&files));
+    problems.extend(guarantees::check(&files));
     problems.extend(licences::check(&files));
     problems.extend(messages::check(&files));
     problems.extend(wording::check(&files));
