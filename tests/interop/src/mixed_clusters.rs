@@ -24,6 +24,7 @@ pub(crate) const TESTS: &[Test] = &[
     }),
     test("three_aeron_members_form_a_cluster", &[], |context| mixed(context, [Aeron; 3], 1)),
     test("members_are_replaced_by_members_of_the_other_side", EXCHANGE, exchange),
+    test("coracle_member_with_a_damaged_log_copies_it_from_an_aeron_leader", &[], damaged_log),
     long("three_coracle_members_survive_5_kills", &[], |context| mixed(context, [Coracle; 3], 5)),
     long("two_coracle_and_one_aeron_member_survive_5_kills", BOTH, |context| {
         mixed(context, [Coracle, Aeron, Coracle], 5)
@@ -68,8 +69,11 @@ struct Fixture<'a> {
 
 impl<'a> Fixture<'a> {
     fn start(context: &'a TestContext, sides: [Side; 3]) -> Result<Self, String> {
-        let plan =
-            Plan::new(&context.work, 3).with("aeron.cluster.session.timeout", SESSION_TIMEOUT);
+        Self::with_plan(context, sides, Plan::new(&context.work, 3))
+    }
+
+    fn with_plan(context: &'a TestContext, sides: [Side; 3], plan: Plan) -> Result<Self, String> {
+        let plan = plan.with("aeron.cluster.session.timeout", SESSION_TIMEOUT);
         let nodes = plan.start_all(context, &sides)?;
         let leader = members::wait_for_leader(&nodes)?;
         let driver_directory = context.work.join("client");
@@ -217,4 +221,28 @@ fn exchange(context: &TestContext) -> Result<String, String> {
     }
     let summary = fixture.close()?;
     Ok(format!("6 members replaced by the other side's; {summary}"))
+}
+
+/// Aeron gives no pieces. So the member truncates its log at the hole, and copies the rest.
+fn damaged_log(context: &TestContext) -> Result<String, String> {
+    let plan = Plan::new(&context.work, 3).with("aeron.cluster.appointed.leader.id", "0");
+    let mut fixture = Fixture::with_plan(context, [Aeron, Coracle, Coracle], plan)?;
+    fixture.under_load(400, |nodes| nodes.remove(2).finish())?;
+    let archive = fixture.plan.home(2).join("archive");
+    let text = |error: std::io::Error| error.to_string();
+    let mut bytes = std::fs::read(archive.join("0-0.rec")).map_err(text)?;
+    let length = bytes.first_chunk().map_or(0, |&length| u32::from_le_bytes(length));
+    // The term offset in the header of the second frame, which is checked without checksums too.
+    bytes[length.next_multiple_of(32) as usize + 9] ^= 1;
+    std::fs::write(archive.join("0-0.rec"), &bytes).map_err(text)?;
+    fixture.nodes.push(fixture.plan.start(context, Coracle, 2, ALL_PARTS)?);
+    let mark_file = fixture.nodes[2].cluster_directory().join("cluster-mark.dat");
+    let has_given_up = || {
+        let errors = std::fs::read(&mark_file).unwrap_or_default();
+        String::from_utf8_lossy(&errors).contains("the leader, gives no pieces")
+    };
+    members::wait_for(&fixture.nodes, "the member to give up the hole", has_given_up)?;
+    fixture.under_load(400, |_| Ok(()))?;
+    fixture.check_executed()?;
+    fixture.close()
 }
