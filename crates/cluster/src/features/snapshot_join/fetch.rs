@@ -43,7 +43,7 @@ pub(crate) enum Need {
     IfPurged(Option<Position>),
     /// In any case, after this position, and only one that the service has loaded on trial.
     After(Position),
-    /// In any case, at this position or later: a hole in the log ends there.
+    /// In any case, at this position or later: the member can read its log from there on.
     Covering(Position),
 }
 

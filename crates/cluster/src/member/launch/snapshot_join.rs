@@ -254,7 +254,13 @@ impl SnapshotJoin {
                     None => own_log.map(|log| Guide::OwnLog(log, directory.recording_log.terms())),
                 };
                 if let Some(guide) = guide.filter(|_| config.member.joins_from_snapshot) {
-                    let need = Need::IfPurged(log_end);
+                    // A snapshot from before this log would replace it, and the damaged snapshots.
+                    let is_damaged = directory.recording_log.has_damaged_snapshot();
+                    let need = match recording.as_ref().filter(|_| is_damaged && log_end.is_none())
+                    {
+                        Some(log) => Need::Covering(log.start_position),
+                        None => Need::IfPurged(log_end),
+                    };
                     *step = Step::Fetch(Fetch::new(guide, need, *fetch_attempts));
                     return Next::Continue;
                 }
