@@ -55,6 +55,11 @@ impl Running {
                 _ => {}
             }
         }
+        // Nothing is deleted then, and the next round reads the snapshot again.
+        if let Some(text) = self.damage.read_error.take() {
+            self.completion.is_pruning_due = false;
+            self.record_error(&text, now);
+        }
         let count = i64::try_from(self.damaged_count()).unwrap_or(i64::MAX);
         self.gauges.set(rows::DAMAGED_RECORDINGS, count);
     }

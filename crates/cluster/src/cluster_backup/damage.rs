@@ -40,6 +40,8 @@ pub(super) struct Damage {
     is_settled: bool,
     /// The position of the snapshot that was last read back, or is being read.
     read_back: Option<Position>,
+    /// The error with which the last such read has ended, until it is taken.
+    pub(super) read_error: Option<String>,
     /// The members that could not close a hole of the log.
     pub(super) lacking_members: Vec<MemberId>,
     /// The copy of the log that no member can repair.
@@ -113,7 +115,12 @@ impl Damage {
         if read.is_err() || probe.has_ended() || self.has_hole(id) {
             self.probe.take().into_iter().for_each(|probe| probe.stop(archive, cleanup));
             self.suspects.pop();
-            self.read_back.take_if(|_| read.is_err());
+            if let Err(error) = &read
+                && let Some(position) = self.read_back.take()
+            {
+                let position = position.0;
+                self.read_error = Some(format!("cannot read the snapshot at {position}: {error}"));
+            }
             // The archive's counter follows the end of the replay.
             self.next_poll = now.mono + POLL_INTERVAL;
         }
