@@ -24,7 +24,7 @@ use crate::files::kept::{self, Cut};
 use crate::files::mark_file::{self, MarkFile, MarkFileError};
 use crate::files::recovery::{
     Corruption, End, EndedBy, Found, Recovered, RecoveryError, check_open_end, drop_cache,
-    find_end, make_durable, remove_spares,
+    find_end, make_durable, remove_spares, restore_header_checksums,
 };
 use crate::files::segment::{self, Segment};
 use crate::files::unwritten::UnwrittenRecordings;
@@ -402,6 +402,10 @@ impl EarlierRecordings<'_> {
             // segments.
             make_durable(files, directory, recording.id, kept.inspect(|_| heartbeat.beat()))
                 .map_err(io_error)?;
+            if ended_by == EndedBy::PowerCut {
+                let inspector = self.inspector(recording, config);
+                restore_header_checksums(files, directory, inspector, &found)?;
+            }
         }
         Ok((recovered, found))
     }

@@ -48,8 +48,10 @@ use runtime::files::{
 use crate::files::catalog::Recording;
 use crate::files::segment::{self, Segment};
 use crate::frames::checksum::Checksum;
-use crate::frames::header_checksums;
+use crate::frames::frame::HEADER_LENGTH;
+use crate::frames::header_checksums::{self, ChecksumWriter};
 use crate::frames::inspector::Inspector;
+use crate::frames::payload::PayloadStatus;
 use crate::holes::{self, Extent, Ranges};
 use scan::Scanner;
 
@@ -496,6 +498,42 @@ pub fn remove_spares(files: &dyn Files, directory: &Path) -> io::Result<usize> {
         }
     }
     Ok(count)
+}
+
+/// Writes and syncs the header checksums that a power cut has taken from the intact frames which
+/// the search has passed. Without its checksum, a header of a snapshot could never be repaired.
+pub(crate) fn restore_header_checksums(
+    files: &dyn Files,
+    directory: &Path,
+    mut inspector: Inspector<'_>,
+    found: &Found,
+) -> io::Result<()> {
+    let (id, layout) = (inspector.recording.id, inspector.recording.layout());
+    let mut position = found.searched_from;
+    while position < found.extent.end {
+        let (base, end) = (layout.base(position), inspector.segment_end(position));
+        let has_file = inspector.segment(position)?.checksums().is_some();
+        let mut writer = None;
+        while has_file && position < end.min(found.extent.end) {
+            if let Some(hole) = found.holes.containing(position) {
+                position = hole.end;
+                continue;
+            }
+            let Some((header, status)) = inspector.judge(position)? else { break };
+            if status == PayloadStatus::Intact && !inspector.has_checksum(position)? {
+                let writer = match &mut writer {
+                    Some(writer) => writer,
+                    none => none.insert(ChecksumWriter::reopen(files, directory, id, base, base)?),
+                };
+                writer
+                    .append(inspector.bytes(position, HEADER_LENGTH)?, layout.offset(position))?;
+            }
+            position += header.aligned_length();
+        }
+        writer.map_or(Ok(()), |writer| writer.file().sync(SyncKind::All))?;
+        position = position.max(end);
+    }
+    Ok(())
 }
 
 mod scan;

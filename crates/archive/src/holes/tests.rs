@@ -339,6 +339,18 @@ fn a_changed_bit_is_a_hole_after_a_power_cut_even_beside_a_sector_of_zeros() {
 }
 
 #[test]
+fn header_checksums_that_a_power_cut_has_taken_prove_pieces_after_the_next_start() {
+    let payloads = [vec![1; 100], vec![2; 300], vec![3; 100]];
+    let mut copy = with_old_checksums(&payloads, |_| {});
+    assert_eq!(copy.start(), []);
+    let written = copy.bytes();
+    copy.change_at(160, |it| it[..64].fill(0xa5));
+    assert_eq!(copy.holes(), [copy.frame(1)]);
+    assert_eq!(copy.repair(&Replica::with(&payloads, CRC, 1), OtherStream), []);
+    assert!(copy.bytes() == written);
+}
+
+#[test]
 fn a_length_that_one_bit_has_turned_into_zero_is_a_hole_after_a_power_cut() {
     for length in [32, 64, 128, 1_024] {
         let payloads = [vec![1; 100], vec![2; length - 32]];

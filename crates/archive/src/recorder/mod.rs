@@ -245,6 +245,8 @@ impl Recorder {
                 && (session.image.is_closed() || session.image.is_end_of_stream())
             {
                 session.is_ending = true;
+                // Otherwise the session would be removed in this pass, with unsynced checksums.
+                session.writer.finish_checksums();
                 done += 1;
             }
         }

@@ -244,3 +244,18 @@ fn s_59_a_misdirected_write_is_found_and_the_log_is_recovered() -> TestResult {
     }
     Ok(())
 }
+
+/// Only these checksums prove a piece for a damaged header. Recordings 1 and 2 are the snapshot.
+#[test]
+fn the_header_checksums_of_a_snapshot_are_synced_when_its_recording_ends() -> TestResult {
+    let mut fixture = Fixture::with_settings(70, 3, SAFE)?;
+    fixture.await_answers(40)?;
+    fixture.request_snapshot();
+    fixture.run(3_000)?;
+    let host = fixture.host(0);
+    for path in ["/archive/1-0.rec.sum", "/archive/2-0.rec.sum"].map(std::path::Path::new) {
+        let written = fixture.world().image(host).files[path].to_vec();
+        assert_eq!(fixture.world().durable_bytes(host, path), Some(written));
+    }
+    Ok(())
+}
