@@ -20,11 +20,13 @@
 //! - queries are linearizable (I-31), and reports arrive once and in order (I-32);
 //! - snapshots (I-15) and states of services (I-19) at equal positions are equal;
 //! - in runs with a typed service and its releases, nothing that a client has seen is contradicted
-//!   later (I-50), and only members with a wrong program end (I-51).
+//!   later (I-50), and only members with a wrong program end (I-51);
+//! - the time of the log follows the clocks of a majority (I-56), and a member that is ready has
+//!   the feed (I-57).
 //!
 //! After faults have ended, a leader must appear, all messages of living clients must be answered,
-//! all timers must fire, and all members must have the same log and state (I-20). After that there
-//! must be no further election (I-21).
+//! all timers must fire, and all members must have the same log and state (I-20). All damage must
+//! be repaired (I-55), and there must be no further election (I-21).
 //!
 //! Some runs then get faults that last. While a sound, connected majority exists, each message must
 //! be answered within a bound (I-36). If all members are equally slow, the leader must stay (I-37).
@@ -40,6 +42,7 @@ mod contents;
 mod damage;
 mod disk_faults;
 mod encryption;
+mod fault_kind;
 mod faults;
 mod feed;
 pub mod fixture;
@@ -78,6 +81,7 @@ mod shop;
 mod simulation;
 mod state_hashes;
 mod stray_service;
+mod suspension;
 mod totals;
 mod transfers;
 mod user_events;
@@ -87,10 +91,10 @@ use runtime::Nanos;
 
 pub use backup::BackupKind;
 pub use encryption::Wire;
+pub use fault_kind::FaultKind;
 pub use fixture_faults::MemberAgent;
 pub use injected_bug::InjectedBug;
 pub use minimise::{MinimisedScenario, minimise};
-pub use plan::FaultKind;
 pub use scenario::{FaultEvent, Scenario, ScenarioError};
 pub use totals::Totals;
 
@@ -175,14 +179,7 @@ impl Outcome {
     #[must_use]
     pub fn rows(&self) -> Vec<(&'static str, u64)> {
         let mut rows = self.totals.rows();
-        let is_listed =
-            |kind: &&_| !FaultKind::THREATS.contains(kind) || self.fault_count(**kind) > 0;
-        rows.extend(
-            FaultKind::ALL
-                .iter()
-                .filter(is_listed)
-                .map(|&kind| (kind.name(), self.fault_count(kind))),
-        );
+        rows.extend(FaultKind::ALL.iter().map(|&kind| (kind.name(), self.fault_count(kind))));
         rows.extend(
             self.failpoint_counts.iter().map(|(point, count)| (point.description(), *count)),
         );

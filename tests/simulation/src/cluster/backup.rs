@@ -4,17 +4,23 @@
 
 use std::sync::Arc;
 
-use runtime::Nanos;
+use cluster::cluster_backup::COMPLETE_TIME_TYPE;
 use runtime::random::Rng;
+use runtime::{Nanos, Ports};
 use sim::{HostId, ProcessId};
 
 use super::faults::draw_duration;
 use super::frames::Disk;
 use super::named::named;
+use super::node::DRIVER_DIRECTORY;
 use super::plan::FaultKind;
+use super::readiness::describe_missing_files;
 use super::simulation::SimulationRun;
-use super::{Failure, node};
-use crate::lock;
+use super::{Failure, node, records};
+use crate::{counters, lock};
+
+/// An operator waits for a complete backup for 1.2 s, which is longer than one of its rounds.
+const COMPLETION_CHECKS: usize = 60;
 
 named! {
     /// What copies the cluster's log and snapshots.
@@ -88,6 +94,31 @@ impl SimulationRun {
         if self.plan.backup == Some(BackupKind::Standby) {
             lock(&self.oracle).reset(self.plan.members);
         }
+    }
+
+    /// Runs until the backup reports anew that it is complete, and has all that is committed.
+    /// Returns whether that has happened in time. Whether it has the feed is left to the product.
+    pub(super) fn await_complete_backup(&mut self) -> Result<bool, Failure> {
+        let Some(host) = self.backup.as_ref().map(|backup| backup.host) else { return Ok(false) };
+        let read = |ports: &Ports| counters::read(ports, DRIVER_DIRECTORY, COMPLETE_TIME_TYPE);
+        let mut time = self.inspect(host, read);
+        for _ in 0..COMPLETION_CHECKS {
+            self.run(Nanos::from_millis(20))?;
+            let before = std::mem::replace(&mut time, self.inspect(host, read));
+            if time > before.max(Some(0)) && self.describe_backup_lag().is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// `None` if the backup has the files of the feed that its newest snapshot needs.
+    pub(super) fn describe_backup_feed_lag(&mut self) -> Option<String> {
+        let host = self.backup.as_ref().filter(|_| self.plan.keeps_all_events())?.host;
+        let position = self.inspect(host, records::newest_snapshot);
+        let count = lock(&self.oracle).event_count_at(position);
+        let lack = self.inspect(host, |ports| describe_missing_files(ports, count))?;
+        Some(format!("I-48: backup: {lack}"))
     }
 
     /// Describes how the backup's log differs from the committed one; `None` if it does not.

@@ -26,7 +26,6 @@ use super::plan::{FaultKind, Plan, draw_index};
 use super::scenario::Scenario;
 use super::simulation::SimulationRun;
 use super::{Failure, InjectedBug, RECOVERY_TIME_MAX, records};
-use crate::lock;
 
 /// The files of another cluster, which has the same addresses and options.
 pub(super) struct OtherCluster {
@@ -153,7 +152,9 @@ impl SimulationRun {
     /// Begins a fork: restores all members from the backup if that is complete, and otherwise runs
     /// `keep-log` on the leader. One member and the backup keep their old directories for a while.
     fn fork_history(&mut self, rng: &mut Rng) -> Result<(), Failure> {
-        let Some(leader) = self.checker.leader() else { return Ok(()) };
+        let is_backup_complete = self.await_complete_backup()?;
+        let leader = self.checker.leader().filter(|&leader| self.is_ready(leader));
+        let Some(leader) = leader else { return Ok(()) };
         let mut others: Vec<_> = (0..self.members.len()).filter(|&it| it != leader).collect();
         let is_plain = self.plan.machines.is_empty()
             && self.members.iter().all(|member| member.options.is_none());
@@ -161,7 +162,7 @@ impl SimulationRun {
             return Ok(());
         }
         let backup = self.backup.as_ref().map(|backup| backup.host);
-        let complete = backup.filter(|_| self.describe_backup_lag().is_none());
+        let complete = backup.filter(|_| is_backup_complete);
         let copy = complete.map(|host| self.world.image(host));
         let end = Position(self.checker.views()[leader].append);
         let parent = self.identity_on(self.members[leader].host);
@@ -170,7 +171,6 @@ impl SimulationRun {
             self.end_member(member, 0, rng, World::kill);
             (self.members[member].start_at, self.members[member].backup) = (Nanos::MAX, None);
         }
-        lock(&self.oracle).on_fork();
         self.trust_clock_of(leader);
         let forgotten = others.swap_remove(draw_index(rng, others.len()));
         if copy.is_some() {
@@ -287,7 +287,7 @@ impl SimulationRun {
     }
 
     /// Calls `read` with the ports of a process that exists only for that.
-    fn inspect<T>(&mut self, host: HostId, read: impl FnOnce(&Ports) -> T) -> T {
+    pub(super) fn inspect<T>(&mut self, host: HostId, read: impl FnOnce(&Ports) -> T) -> T {
         let observer = self.world.spawn_observer(host);
         let result = read(&self.world.ports(observer));
         self.world.kill(observer);

@@ -283,9 +283,9 @@ impl MemberChecker {
         self.members[member].was_corrupt = true;
     }
 
-    /// Whether the committed log has this frame, which must be normalised, at this position.
-    pub(super) fn is_committed(&self, position: i64, frame: &[u8]) -> bool {
-        self.committed.get(as_index(position)..).is_some_and(|rest| rest.starts_with(frame))
+    /// The committed log from a position on.
+    pub(super) fn committed_log(&self, position: i64) -> &[u8] {
+        self.committed.get(as_index(position)..).unwrap_or_default()
     }
 
     /// The leader at the last check; `None` if there was none. If several members considered

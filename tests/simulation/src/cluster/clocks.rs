@@ -37,10 +37,6 @@ impl TimeLimits {
             .then(|| format!("I-56: the log's time is {lead} ms ahead of the clocks of a majority"))
     }
 
-    pub(super) const fn has_jumps(&self) -> bool {
-        self.majority_offset.is_some()
-    }
-
     pub(super) fn on_key_used(&mut self, key: (u8, u8), now: Nanos) {
         self.first_uses.entry(key).or_insert(now);
     }
@@ -109,9 +105,6 @@ impl SimulationRun {
 
     /// Notes the time that the clocks of a majority have reached.
     pub(super) fn observe_clocks(&self) {
-        if self.fault_counts[FaultKind::StepClock as usize] == 0 {
-            return;
-        }
         let mut members: Vec<_> = (0..self.plan.listed_member_count()).collect();
         members.sort_by_key(|&member| self.clock_offset(member));
         self.trust_clock_of(members[(members.len() - 1) / 2]);
@@ -119,9 +112,6 @@ impl SimulationRun {
 
     /// Lets the log follow the clock of this member, as when the member is a quorum alone.
     pub(super) fn trust_clock_of(&self, member: usize) {
-        if self.fault_counts[FaultKind::StepClock as usize] == 0 {
-            return;
-        }
         let offset = &mut lock(&self.oracle).times.majority_offset;
         *offset = Some(self.clock_offset(member)).max(*offset);
     }

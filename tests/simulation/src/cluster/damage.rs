@@ -8,7 +8,7 @@
 //! member at a time has damage in such frames, or in the end of its log.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use runtime::Nanos;
 use runtime::random::Rng;
@@ -16,12 +16,15 @@ use sim::World;
 use sim::crash::SECTOR;
 use wire::cluster::feed::{self, Mark};
 use wire::counters::CounterTypeId;
-use wire::frame::DATA_HEADER_LENGTH;
+use wire::frame::{DATA_HEADER_LENGTH, FLAGS_OFFSET, RESERVED_VALUE_OFFSET};
 
 use super::Failure;
-use super::node::{DRIVER_DIRECTORY, SEGMENT_LENGTH};
-use super::pieces::{Piece, PieceId, Pieces, Scar, Whole, feed_files, feed_span};
+use super::disk_faults::MEMBER_DIRECTORIES;
+use super::frames::ALIGNMENT;
+use super::node::DRIVER_DIRECTORY;
+use super::pieces::{FOREIGN_EVENT, Piece, PieceId, Pieces, Scar, Whole, feed_files, feed_span};
 use super::plan::{FaultKind, draw_index};
+use super::records::read_file;
 use super::simulation::SimulationRun;
 use crate::counters;
 
@@ -46,7 +49,7 @@ impl Change {
     }
 
     /// A flipped bit in the header or anywhere in a piece, or a sector of garbage or of zeros.
-    fn draw((whole, _): &PieceId, piece: &Piece, may_be_zeros: bool, rng: &mut Rng) -> Self {
+    fn draw((whole, _): &PieceId, piece: &Piece, rng: &mut Rng) -> Self {
         let is_event = matches!(whole, Whole::FeedFile(_));
         let header = if is_event { feed::HEADER_LENGTH } else { DATA_HEADER_LENGTH };
         let length = if rng.chance(0.3) { header } else { piece.bytes.len() };
@@ -55,18 +58,19 @@ impl Change {
             let bytes = vec![piece.bytes[at] ^ 1 << rng.below(8)];
             return Self { offset: piece.offset + at, bytes };
         }
-        let mask = if may_be_zeros && rng.chance(0.3) { 0 } else { u8::MAX };
+        let mask = if rng.chance(0.3) { 0 } else { u8::MAX };
         let bytes = (0..SECTOR).map(|_| rng.next_u64() as u8 & mask).collect();
         Self { offset: (piece.offset + at) / SECTOR * SECTOR, bytes }
     }
 
-    /// The bytes of a piece of the same file after this change; `None` if they stay as they are.
-    fn applied_to(&self, piece: &Piece) -> Option<Vec<u8>> {
+    /// What this change does to a piece of the same file; `None` if that stays as it is.
+    fn scar(&self, (id, piece): (&PieceId, &Piece)) -> Option<Scar> {
         let (range, changed) = (piece.range(), self.range());
         (range.start < changed.end && changed.start < range.end).then_some(())?;
         let new = |at: usize| self.bytes.get(at.checked_sub(self.offset)?);
         let bytes = range.zip(&piece.bytes).map(|(at, old)| *new(at).unwrap_or(old));
-        Some(bytes.collect()).filter(|bytes| *bytes != piece.bytes)
+        let damaged: Vec<u8> = bytes.collect();
+        (damaged != piece.bytes).then(|| Scar { id: id.clone(), piece: piece.clone(), damaged })
     }
 }
 
@@ -87,6 +91,25 @@ fn draw_piece(pieces: &Pieces, last: Option<&PieceId>, rng: &mut Rng) -> Option<
     let count = if rng.chance(0.4) { 16 } else { usize::MAX };
     let ids: Vec<_> = pieces.keys().rev().filter(is_in_class).take(count).collect();
     ids.get(draw_index(rng, ids.len().max(1))).map(|id| (*id).clone())
+}
+
+fn draw_piece_of(pieces: &Pieces, whole: &Whole, rng: &mut Rng) -> Option<PieceId> {
+    let ids: Vec<_> = pieces.keys().filter(|id| id.0 == *whole).collect();
+    ids.get(draw_index(rng, ids.len().max(1))).map(|id| (*id).clone())
+}
+
+/// Whether this is damage that docs/internals/archive-files.md lists under "What is not detected":
+/// zeros, or a change of only the flags, the reserved value or the lowest bits of the length.
+fn needs_header_checksum(Scar { id, piece, damaged }: &Scar) -> bool {
+    let changes = || (0..damaged.len()).filter(|&at| damaged[at] != piece.bytes[at]);
+    let is_unchecked = |at| match at {
+        0 => usize::from(damaged[0] ^ piece.bytes[0]) < ALIGNMENT,
+        FLAGS_OFFSET | RESERVED_VALUE_OFFSET..DATA_HEADER_LENGTH => true,
+        _ => false,
+    };
+    let bits: u32 = changes().map(|at| (damaged[at] ^ piece.bytes[at]).count_ones()).sum();
+    let is_zeroed = bits > 1 && changes().all(|at| damaged[at] == 0);
+    id.0 == Whole::Log && (is_zeroed || changes().all(is_unchecked))
 }
 
 fn log_end(pieces: &Pieces) -> Option<(&PieceId, &Piece)> {
@@ -110,10 +133,15 @@ impl SimulationRun {
         members.retain(|&member| self.members[member].options.is_none());
         let (mut all, mut last) = (self.all_pieces(), None);
         let places_max = [1, 3, 10][draw_index(rng, 3)];
+        let is_one_whole = rng.chance(0.3);
         for member in members {
             let mut places = 1 + rng.below(places_max);
             for _ in 0..40 {
-                let Some(id) = draw_piece(&all[member], last.as_ref(), rng) else { continue };
+                let id = match &last {
+                    Some((whole, _)) if is_one_whole => draw_piece_of(&all[member], whole, rng),
+                    _ => draw_piece(&all[member], last.as_ref(), rng),
+                };
+                let Some(id) = id else { continue };
                 if places > 0 && self.damage_piece(member, &id, &mut all, rng) {
                     (places, last) = (places - 1, Some(id));
                 }
@@ -140,23 +168,13 @@ impl SimulationRun {
     ) -> bool {
         let (pieces, path) = (&all[member], all[member][id].path.clone());
         let end = log_end(pieces);
-        // After a power cut, zeros near the end of the log look like a torn write.
-        let is_old = id.0 != Whole::Log
-            || end.is_some_and(|(end, _)| id.1 + 2 * i64::from(SEGMENT_LENGTH) < end.1);
-        let change = Change::draw(id, &pieces[id], is_old, rng);
+        let change = Change::draw(id, &pieces[id], rng);
         let hides_end = change.bytes.len() == SECTOR
             && end.is_some_and(|(_, it)| it.path == path && it.range().end <= change.range().end);
         let whole = pieces.range((id.0.clone(), 0)..(id.0.clone(), i64::MAX));
-        let scar_of = |(id, piece): (&PieceId, &Piece)| {
-            Some(Scar { damaged: change.applied_to(piece)?, id: id.clone(), piece: piece.clone() })
-        };
-        let scars: Vec<_> = whole.filter(|it| it.1.path == path).filter_map(scar_of).collect();
-        let is_survived = |scar: &Scar| {
-            let is_kept = self.is_kept(scar, all, &[member]);
-            scar.piece.is_intact
-                && scar.piece.is_durable
-                && if self.is_in_doubt(scar) { self.may_be_in_doubt(member) } else { is_kept }
-        };
+        let scars: Vec<_> =
+            whole.filter(|it| it.1.path == path).filter_map(|it| change.scar(it)).collect();
+        let is_survived = |scar: &Scar| self.is_survived(member, scar, all);
         let may_hide_end = || self.members[member].id.is_none() && self.may_be_in_doubt(member);
         if scars.is_empty() || !scars.iter().all(is_survived) || hides_end && !may_hide_end() {
             return false;
@@ -168,6 +186,42 @@ impl SimulationRun {
         self.log(format_args!("member {member}: damage of {id:?}: {path:?} {range:?}{at_end}"));
         scars.into_iter().for_each(|scar| self.add_scar(member, scar, all));
         true
+    }
+
+    fn is_survived(&self, member: usize, scar: &Scar, all: &[Pieces]) -> bool {
+        let is_spare = match self.is_in_doubt(scar) {
+            true => self.may_be_in_doubt(member),
+            false => self.is_kept(scar, all, &[member]),
+        };
+        let is_noticed = !needs_header_checksum(scar) || self.has_header_checksum(member, scar);
+        scar.piece.is_intact && scar.piece.is_durable && is_spare && is_noticed
+    }
+
+    /// Whether a power cut would keep the checksum of a frame's header, and a synced position
+    /// after the frame (docs/internals/archive-files.md, "Header checksums").
+    fn has_header_checksum(&self, member: usize, Scar { id, piece, .. }: &Scar) -> bool {
+        let path = piece.path.with_extension("rec.sum");
+        let sums = self.world.durable_bytes(self.members[member].host, &path).unwrap_or_default();
+        let (synced, at) = (sums.first_chunk().map(|it| i64::from_le_bytes(*it)), piece.offset / 8);
+        synced > Some(id.1) && sums.get(16 + at..20 + at).is_some_and(|sum| sum != [0; 4])
+    }
+
+    /// Flips a bit in any file of a member. If that is no piece, or one that the member cannot get
+    /// back, its disk counts as corrupt.
+    pub(super) fn flip_any_bit(&mut self, member: usize) -> Option<PathBuf> {
+        let (host, mut all) = (self.members[member].host, self.all_pieces());
+        let is_on_disk = |path: &Path| MEMBER_DIRECTORIES.iter().any(|root| path.starts_with(root));
+        let (path, at) = self.world.corrupt_file(host, is_on_disk)?;
+        self.log(format_args!("bit flipped in {} at {at}", path.display()));
+        let offset = at as usize;
+        let change =
+            Change { offset, bytes: vec![read_file(&self.ports_of(member), &path)?[offset]] };
+        let scar = all[member].iter().filter(|it| it.1.path == path).find_map(|it| change.scar(it));
+        match scar.filter(|scar| self.is_survived(member, scar, &all)) {
+            Some(scar) => self.add_scar(member, scar, &mut all),
+            None => self.checker.mark_corrupt(member, self.world.elapsed()),
+        }
+        Some(path)
     }
 
     fn add_scar(&mut self, member: usize, scar: Scar, all: &mut [Pieces]) {
@@ -227,7 +281,8 @@ impl SimulationRun {
 
     /// Whether the piece is a frame of the log that is not known as committed.
     fn is_in_doubt(&self, scar: &Scar) -> bool {
-        scar.id.0 == Whole::Log && !self.checker.is_committed(scar.id.1, &scar.piece.content)
+        scar.id.0 == Whole::Log
+            && !self.checker.committed_log(scar.id.1).starts_with(&scar.piece.content)
     }
 
     /// Whether the others are a quorum that has all that it has acknowledged.
@@ -288,7 +343,8 @@ impl SimulationRun {
             let all = all.get_or_insert_with(|| self.all_pieces());
             // A file may outlast the purge of its frames, or the snapshot that it belongs to.
             let is_used = |scar: &Scar| {
-                matches!(scar.id.0, Whole::FeedFile(_)) || all[member].contains_key(&scar.id)
+                let piece = all[member].get(&scar.id);
+                matches!(scar.id.0, Whole::FeedFile(_)) || piece.is_some_and(|it| !it.is_intact)
             };
             let scar = scars.find(|scar| is_used(scar) && self.is_kept(scar, all, &[member]))?;
             Some(format!("member {member} has not repaired {:?} in {:?}", scar.id, scar.piece.path))
@@ -303,7 +359,7 @@ fn foreign_feed(count: u64, time: i64) -> Vec<(String, Vec<u8>)> {
     for _ in 0..count.div_ceil(50) {
         let (before, mut bytes) = (mark, Vec::new());
         let events = (count - mark.number.cast_unsigned()).min(50);
-        (0..events).for_each(|_| mark.append(time, b"an event of another cluster", &mut bytes));
+        (0..events).for_each(|_| mark.append(time, FOREIGN_EVENT, &mut bytes));
         files.push((format!("{}_{}.events", text(before), text(mark)), bytes));
     }
     files

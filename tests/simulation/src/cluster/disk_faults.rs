@@ -95,7 +95,6 @@ impl SimulationRun {
     /// first fault of kind `RestoreBackup` only makes the copy. Does nothing if the cluster could
     /// not survive the fault.
     pub(super) fn inject_file_fault(&mut self, kind: FaultKind, member: usize, rng: &mut Rng) {
-        let host = self.members[member].host;
         if kind == FaultKind::CorruptFile {
             if !self.may_corrupt(member) {
                 return;
@@ -103,11 +102,7 @@ impl SimulationRun {
             if rng.chance(0.5) {
                 self.end_member(member, DOWN_TIME_MAX_MS, rng, World::kill);
             }
-            let is_on_disk =
-                |path: &Path| MEMBER_DIRECTORIES.iter().any(|root| path.starts_with(root));
-            let Some((path, at)) = self.world.corrupt_file(host, is_on_disk) else { return };
-            self.log(format_args!("bit flipped in {} at {at}", path.display()));
-            self.checker.mark_corrupt(member, self.world.elapsed());
+            let Some(path) = self.flip_any_bit(member) else { return };
             self.members[member].has_corrupt_mark_file |= path.to_string_lossy().contains("-mark");
             return self.count_fault(kind);
         }

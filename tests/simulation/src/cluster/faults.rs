@@ -39,11 +39,9 @@ impl SimulationRun {
             }
             FaultKind::Kill => self.kill_or_stop(kind, member, rng, World::kill),
             FaultKind::Stop => self.kill_or_stop(kind, member, rng, World::stop),
+            FaultKind::Suspend => return self.suspend(rng),
             FaultKind::Outage => self.inject_outage(rng),
-            FaultKind::PowerCut => {
-                self.count_fault(kind);
-                self.cut_power(member, DOWN_TIME_MAX_MS, rng);
-            }
+            FaultKind::PowerCut => self.inject_power_cut(member, rng),
             FaultKind::Pause | FaultKind::Freeze | FaultKind::PauseAgent => {
                 self.pause_member(kind, member, rng);
             }
@@ -100,6 +98,11 @@ impl SimulationRun {
             FaultKind::ForeignFeed => self.mix_up_feeds(member, rng),
             kind => self.damage_all(kind, rng),
         }
+    }
+
+    fn inject_power_cut(&mut self, member: usize, rng: &mut Rng) {
+        self.count_fault(FaultKind::PowerCut);
+        self.cut_power(member, DOWN_TIME_MAX_MS, rng);
     }
 
     fn mend_links(&mut self) {

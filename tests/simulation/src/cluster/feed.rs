@@ -2,16 +2,13 @@
 //! its count and hash at each event of the log, so event N must be the committed state N.
 
 use client::Handle;
-use cluster_client::{
-    Config, FeedError, FeedEvent, FeedPlace, FixedCredentials, QueryClient, QueryOptions,
-};
+use cluster_client::{Config, FeedEvent, FeedPlace, FixedCredentials, QueryClient, QueryOptions};
 use runtime::random::Rng;
 use runtime::{Nanos, Now, Work};
-use wire::counters::table::service::{FEED_GAPS, FEED_OLDEST};
+use wire::counters::table::service::{FEED_GAPS, FEED_LOST, FEED_OLDEST};
 
 use super::node::DRIVER_DIRECTORY;
 use super::oracle::{Oracle, Phase};
-use super::shop::Sales;
 use super::simulation::SimulationRun;
 use crate::{counters, lock};
 
@@ -24,13 +21,11 @@ pub(super) struct Feed {
     pub(super) place: FeedPlace,
     /// The event that it has to reach after the faults.
     target: Option<u64>,
-    /// Up to this event, the files may be gone: a backup has none, and a fork discards the disks.
-    discarded: u64,
 }
 
 impl Default for Feed {
     fn default() -> Self {
-        Self { place: FeedPlace::after(0), target: None, discarded: 0 }
+        Self { place: FeedPlace::after(0), target: None }
     }
 }
 
@@ -71,9 +66,6 @@ impl Consumers {
             let after = place.number();
             match answer.map(|answer| place.advance(answer.payload)) {
                 Ok(Ok(events)) => (after + 1..).zip(&events).for_each(|it| oracle.on_consumed(it)),
-                Ok(Err(FeedError::TooLate { oldest, .. })) if oracle.may_begin_at(oldest) => {
-                    place = FeedPlace::after(oldest - 1);
-                }
                 error => oracle.fail(format!("I-47: a consumer at {place} gets {error:?}")),
             }
             oracle.feed.iter_mut().filter(|_| index == 0).for_each(|feed| feed.place = place);
@@ -83,16 +75,6 @@ impl Consumers {
 }
 
 impl Oracle {
-    pub(super) fn on_fork(&mut self) {
-        let count = self.event_count();
-        self.feed.iter_mut().for_each(|feed| feed.discarded = count);
-        self.sales.iter_mut().for_each(Sales::on_fork);
-    }
-
-    fn may_begin_at(&self, oldest: u64) -> bool {
-        self.feed.as_ref().is_some_and(|feed| (1..=feed.discarded + 1).contains(&oldest))
-    }
-
     fn on_consumed(&mut self, (expected, event): (u64, &FeedEvent)) {
         self.totals.consumed += 1;
         let words = event.payload.as_chunks().0.first_chunk().copied().unwrap_or_default();
@@ -123,11 +105,12 @@ impl SimulationRun {
         self.members.iter().enumerate().find_map(|(index, member)| {
             let counters =
                 counters::open(&self.world.ports(member.observer), DRIVER_DIRECTORY).ok()?;
-            let [oldest, gaps] = [FEED_OLDEST, FEED_GAPS].map(|row| {
+            let [oldest, gaps, lost] = [FEED_OLDEST, FEED_GAPS, FEED_LOST].map(|row| {
                 counters.records().find(|it| it.type_id == row.type_id).map_or(0, |it| it.value)
             });
-            (gaps > 0 || !lock(&self.oracle).may_begin_at(oldest.cast_unsigned()))
-                .then(|| format!("I-48: member {index} has events from {oldest}, and {gaps} gaps"))
+            (gaps > 0 || lost > 0 || oldest != 1).then(|| {
+                format!("I-48: member {index} has events from {oldest}, {gaps} gaps, {lost} lost")
+            })
         })
     }
 }

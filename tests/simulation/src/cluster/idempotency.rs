@@ -99,7 +99,7 @@ impl Oracle {
         let repetitions = executions.len() as u32 - 1;
         let running = self.times.age_max((request.caller, request.key), self.now) / repetitions;
         // Until the newest format is activated, keys age by the time of the log.
-        let has_aged = age > KEY_TIME && (self.has_old_format || !self.times.has_jumps());
+        let has_aged = age > KEY_TIME && self.has_old_format;
         (running + AGE_ERROR_MAX <= KEY_TIME && !has_aged).then(|| {
             format!("I-49: {request:?} is executed again after {age:?}, {running:?} of running")
         })

@@ -47,6 +47,7 @@ pub(super) struct CoreView {
     /// Whether the member has read its log and its snapshot, and its services have started.
     pub(super) is_recovered: bool,
     pub(super) is_in_snapshot: bool,
+    pub(super) is_suspended: bool,
     pub(super) has_halted: bool,
     pub(super) election: ElectionState,
     /// Id of the leadership term in which the member follows or leads, or did so last; -1 if there
@@ -58,6 +59,8 @@ pub(super) struct CoreView {
     pub(super) append: i64,
     /// Whether the member lost a part of its log and has not recovered that part.
     pub(super) has_lost_entries: bool,
+    /// Whether the member waits for the repair of frames that it needs.
+    pub(super) has_needed_hole: bool,
     /// Whether the member knows that its state differs from that of a majority.
     pub(super) state_differs: bool,
     /// How often the module has started in this process.
@@ -74,12 +77,14 @@ impl Default for CoreView {
             is_leading: false,
             is_recovered: false,
             is_in_snapshot: false,
+            is_suspended: false,
             has_halted: false,
             election: ElectionState::Init,
             term: -1,
             commit: 0,
             append: 0,
             has_lost_entries: false,
+            has_needed_hole: false,
             state_differs: false,
             starts: 0,
             has_joined: false,
@@ -121,12 +126,14 @@ fn observer(
             is_leading: core.is_leading(),
             is_recovered: core.module_state() != ModuleState::Init,
             is_in_snapshot: core.module_state() == ModuleState::Snapshot,
+            is_suspended: core.module_state() == ModuleState::Suspended,
             has_halted: core.halted().is_some(),
             election: core.election_state(),
             term: core.leadership_term_id().0,
             commit: core.commit_position().0,
             append: core.append_position().0,
             has_lost_entries: core.loss().is_some(),
+            has_needed_hole: core.needed_hole().is_some(),
             state_differs: core.health().stall == StallCause::StateDiffers,
             starts: joins.starts,
             has_joined: module.has_joined_from_snapshot(),

@@ -235,6 +235,11 @@ impl Oracle {
         self.events.len() as u64
     }
 
+    /// Number of log events up to a position.
+    pub(super) fn event_count_at(&self, position: i64) -> u64 {
+        self.events.partition_point(|applied| applied.position <= position) as u64
+    }
+
     /// The last event of the log that any member has applied.
     pub(super) fn last(&self) -> Option<&AppliedEvent> {
         self.events.last()

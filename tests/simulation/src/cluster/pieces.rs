@@ -17,6 +17,9 @@ use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
 use super::records::{self, read_file};
 use super::simulation::SimulationRun;
 
+/// Each event in the feed of another cluster. It is no piece.
+pub(super) const FOREIGN_EVENT: &[u8] = b"an event of another cluster";
+
 /// What a piece is a part of. Equal values mean the same data on all members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Whole {
@@ -150,7 +153,8 @@ impl Versions {
         let rest = self.written.get(offset..)?;
         let length = u32::from_le_bytes(*rest.first_chunk()?) as usize;
         let content = rest.get(..feed::HEADER_LENGTH + length).filter(|_| length > 0)?;
-        Some(self.piece(offset..offset + content.len(), content.to_vec()))
+        (!content.ends_with(FOREIGN_EVENT))
+            .then(|| self.piece(offset..offset + content.len(), content.to_vec()))
     }
 }
 

@@ -83,8 +83,8 @@ pub(super) struct Member {
     pub(super) options: Option<Plan>,
     pub(super) memory_faults: MemoryFaults,
     pub(super) purges: PurgeHistory,
-    /// The `start_count` at which it was last seen ready.
-    pub(super) ready_start: u64,
+    /// When it was last seen ready: its `start_count`, and the starts of its module since then.
+    pub(super) ready_start: (u64, u64),
 }
 
 /// Why a member refuses to start.
@@ -117,7 +117,7 @@ impl Member {
             options: None,
             memory_faults: MemoryFaults::default(),
             purges: PurgeHistory::default(),
-            ready_start: 0,
+            ready_start: (0, 0),
         }
     }
 
@@ -286,8 +286,8 @@ impl SimulationRun {
     /// A disk that ignored syncs has unsynced data. If the other members can restore that data (see
     /// `can_lose_disk`), the disk loses it. Otherwise the disk keeps the data.
     ///
-    /// If the disk may be corrupt, the process is only killed. The checksums that distinguish
-    /// corruption from a torn write are not synced with each block, so a power cut could lose them.
+    /// If the disk is corrupt in another place than a [piece](super::pieces), the process is only
+    /// killed. After a power cut, the zeros that a misdirected write leaves look like a torn write.
     pub(super) fn cut_power(&mut self, member: usize, down_time_max_ms: u64, rng: &mut Rng) {
         if self.checker.is_corrupt(member) {
             self.end_member(member, down_time_max_ms, rng, World::kill);
@@ -332,8 +332,8 @@ impl SimulationRun {
         lock(&self.votes).forget(member);
     }
 
-    /// Whether this member may lose all its files. This requires that all other members have
-    /// completed their election and that one of them leads. They must also have every committed
+    /// Whether this member may lose all its files. This requires that all other members are
+    /// ready and that one of them leads. They must also have every committed
     /// entry, and reliable disks.
     pub(super) fn can_lose_disk(&self, member: usize) -> bool {
         let views = self.checker.views();
@@ -351,9 +351,9 @@ impl SimulationRun {
             state.id.is_some()
                 && state.last_synced.is_none()
                 && !self.checker.is_corrupt(other)
-                && view.is_election_closed()
                 && view.term == term
                 && view.append >= committed
+                && self.is_ready(other)
         };
         (0..views.len()).filter(|it| *it != member).all(is_up_to_date)
     }

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use runtime::Ports;
 use runtime::random::Rng;
 use sim::{Image, World};
-use wire::counters::table::service::FEED_GAPS;
+use wire::counters::table::service::{FEED_GAPS, FEED_LOST, FEED_WRITE_FAILURE};
 
 use super::feed::FILE_LENGTH;
 use super::node::DRIVER_DIRECTORY;
@@ -27,11 +28,9 @@ impl SimulationRun {
     /// the product.
     pub(super) fn replace_due_disk(&mut self) {
         let Some(&member) = self.due_disks.last() else { return };
-        let mut others = (0..self.members.len()).filter(|&it| it != member);
         if self.plan.listed_member_count() < self.members.len()
             || self.checker.leader().is_none()
             || !self.are_others_up_to_date(member)
-            || !others.all(|other| self.is_ready(other))
             || !self.can_lose_pieces(member)
         {
             return;
@@ -51,52 +50,51 @@ impl SimulationRun {
         let view = self.checker.views()[member];
         let has_feed = || {
             counters::open(&self.ports_of(member), DRIVER_DIRECTORY).is_ok_and(|counters| {
-                !counters.records().any(|it| it.type_id == FEED_GAPS.type_id && it.value > 0)
+                let obstacles = [FEED_GAPS.type_id, FEED_WRITE_FAILURE.type_id];
+                !counters.records().any(|it| obstacles.contains(&it.type_id) && it.value > 0)
             })
         };
         view.is_election_closed() && view.is_recovered && !view.has_halted && has_feed()
     }
 
-    /// Checks each member when it is first ready after a start: it has the files of all events that
-    /// its main service has not emitted since.
+    /// Checks each member when it is first ready after a start of its services.
     pub(super) fn check_ready_members(&mut self) {
-        if self.fault_counts[FaultKind::DisksInTurn as usize] == 0 {
+        if !self.plan.keeps_all_events() {
             return;
         }
-        if !self.plan.has_feed || self.plan.properties.iter().any(|it| it.0.contains(".feed.")) {
-            return;
-        }
-        for member in 0..self.members.len() {
-            let start = self.members[member].start_count;
+        for (member, view) in self.checker.views().into_iter().enumerate() {
+            let start = (self.members[member].start_count, view.starts);
             if self.members[member].ready_start == start || !self.is_ready(member) {
                 continue;
             }
             self.members[member].ready_start = start;
-            let (filed, mut oracle) = (self.filed_events(member), lock(&self.oracle));
-            let needed = oracle.members[member].count_at_start.saturating_sub(UNFILED_EVENTS_MAX);
-            if filed < needed {
-                oracle.fail(format!(
-                    "I-57: member {member} is ready with {filed} of {needed} events"
-                ));
+            let (ports, mut oracle) = (self.ports_of(member), lock(&self.oracle));
+            // The loss of events is reported, and I-48 finds it.
+            let has_lost = counters::read(&ports, DRIVER_DIRECTORY, FEED_LOST.type_id) > Some(0);
+            let lack = describe_missing_files(&ports, oracle.members[member].count_at_start);
+            if let Some(lack) = lack.filter(|_| !has_lost) {
+                oracle.fail(format!("I-57: member {member} is ready, but {lack}"));
             }
         }
     }
+}
 
-    /// Up to which event the names of the files of the main service follow each other.
-    fn filed_events(&self, member: usize) -> u64 {
-        let (mut marks, mut filed) = (BTreeSet::new(), 0);
-        let mut files = feed_files(&self.ports_of(member));
-        files.retain(|path| path.starts_with("/cluster/feed-0"));
-        files.sort();
-        for path in &files {
-            let marks_of_file = path.file_stem().and_then(|it| it.to_str()?.split_once('_'));
-            if let (Some((before, last)), Some(span)) = (marks_of_file, feed_span(path))
-                && (span.0 == 0 || marks.contains(before))
-            {
-                marks.insert(last);
-                filed = span.1.max(filed);
-            }
+/// `None` if a disk has the files of the main service's feed that a snapshot after `count` events
+/// needs.
+pub(super) fn describe_missing_files(ports: &Ports, count: u64) -> Option<String> {
+    let (mut marks, mut filed) = (BTreeSet::new(), 0);
+    let mut files = feed_files(ports);
+    files.retain(|path| path.starts_with("/cluster/feed-0"));
+    files.sort();
+    for path in &files {
+        let marks_of_file = path.file_stem().and_then(|it| it.to_str()?.split_once('_'));
+        if let (Some((before, last)), Some(span)) = (marks_of_file, feed_span(path))
+            && (span.0 == 0 || marks.contains(before))
+        {
+            marks.insert(last);
+            filed = span.1.max(filed);
         }
-        filed
     }
+    (filed + UNFILED_EVENTS_MAX < count)
+        .then(|| format!("its snapshot is at event {count}, and its files end at {filed}"))
 }

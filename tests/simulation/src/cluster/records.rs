@@ -219,6 +219,11 @@ fn make_comparable(mut bytes: Vec<u8>) -> Vec<u8> {
     while let Some(header) = bytes.get(end..end + DATA_HEADER_LENGTH) {
         let length = i32::from_le_bytes([header[0], header[1], header[2], header[3]]);
         let Some(length) = usize::try_from(length).ok().filter(|&length| length > 0) else { break };
+        // A sector of garbage may reach beyond the last frame.
+        let term_offset = u16::from_le_bytes([header[8], header[9]]);
+        if usize::from(term_offset) != end % (1 << 16) || length > bytes.len() {
+            break;
+        }
         bytes[end + TERM_ID_OFFSET..end + TERM_ID_OFFSET + 4].fill(0);
         end += length.next_multiple_of(ALIGNMENT);
     }

@@ -56,7 +56,7 @@ impl RecoveryTimes {
         let has_recovered = |view: &CoreView| {
             use ElectionState::{FollowerReplay, LeaderReplay};
             let is_replaying = matches!(view.election, FollowerReplay | LeaderReplay);
-            view.is_recovered && view.append >= committed && !is_replaying
+            view.is_recovered && view.append >= committed && !view.has_needed_hole && !is_replaying
         };
         let recovered = views.clone().filter(has_recovered).count();
         if now < self.faults_end || recovered < self.quorum {

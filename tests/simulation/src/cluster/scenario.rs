@@ -112,13 +112,15 @@ impl Scenario {
     /// Adds the events of [`FaultKind::THREATS`]. A requested kind gets the settings that it needs.
     fn draw_threats(&mut self, requested: &[FaultKind]) {
         use FaultKind::{DisksInTurn, ForeignFeed, LongOutage, StepClock};
-        for &kind in FaultKind::THREATS.iter().filter(|kind| requested.contains(kind)) {
+        for &kind in FaultKind::THREATS {
+            let is_requested = requested.contains(&kind);
             match kind {
+                _ if !is_requested => {}
                 StepClock | LongOutage => self.plan.has_idempotency_keys = true,
                 DisksInTurn | ForeignFeed => self.plan.has_feed = true,
                 _ => (self.plan.sync, self.plan.checksums) = (SyncLevel::Data, true),
             }
-            self.fault_events.extend(draw_events(self.seed, kind, true));
+            self.fault_events.extend(draw_events(self.seed, kind, is_requested));
         }
         self.fault_events.sort_by_key(|event| event.at);
     }
@@ -477,7 +479,7 @@ mod tests {
         let scenarios = (0..400).map(Scenario::draw);
         let drawn: Vec<_> =
             scenarios.flat_map(|it| [it.fault_events, it.lasting_events].concat()).collect();
-        for kind in FaultKind::ALL.iter().filter(|kind| !FaultKind::THREATS.contains(kind)) {
+        for kind in FaultKind::ALL {
             let is_drawn = drawn.iter().any(|event| event.kind == *kind);
             assert!(is_drawn, "{}", kind.name());
         }

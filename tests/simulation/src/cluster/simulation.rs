@@ -88,6 +88,8 @@ pub(super) struct SimulationRun {
     pub(super) clock_steps: Vec<(HostId, Nanos)>,
     /// The members that get an empty disk, the last one first.
     pub(super) due_disks: Vec<usize>,
+    /// Whether the operator ends each suspension. One that was in doubt may take effect late.
+    pub(super) resumes: bool,
     /// How often each fault was injected, in the order of [`FaultKind::ALL`].
     pub(super) fault_counts: Vec<u64>,
     /// Draws the times of snapshots.
@@ -157,8 +159,7 @@ impl SimulationRun {
             .for_each(|member| member.start_at = Nanos::MAX);
         let clients = (0..plan.client_hosts * plan.clients)
             .map(|index| ClientSlot::new(index % plan.client_hosts));
-        let oracle = Arc::new(Mutex::new(new_oracle(scenario, &plan)));
-        let votes = Arc::new(Mutex::new(Votes::default()));
+        let (oracle, votes) = (Arc::new(Mutex::new(new_oracle(scenario, &plan))), Arc::default());
         let disk_ports = members.iter().map(|member| world.ports(member.observer)).collect();
         arm_failpoints(seed, &plan);
         point::inject_bug(bug.name());
@@ -193,6 +194,7 @@ impl SimulationRun {
             releases: Releases::default(),
             clock_steps: Vec::new(),
             due_disks: Vec::new(),
+            resumes: false,
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
         if simulation.plan.backup.is_some() {
@@ -455,6 +457,7 @@ impl SimulationRun {
         // Reading the backup's whole log is expensive.
         if reasons.is_empty() {
             reasons.extend(self.describe_feed_lag().or_else(|| self.describe_backup_lag()));
+            reasons.extend(self.describe_backup_feed_lag());
         }
         reasons.join(", ")
     }
@@ -501,6 +504,7 @@ impl SimulationRun {
         self.start_due_processes()?;
         self.supervise_release();
         self.observe_clocks();
+        self.resume_if_due();
         let Self { world, checker, oracle, .. } = self;
         let is_hostile = self.plan.is_hostile;
         let hosts: Vec<_> = self.members.iter().map(|member| member.host).collect();

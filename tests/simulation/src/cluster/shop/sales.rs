@@ -45,8 +45,6 @@ pub(in crate::cluster) struct Sales {
     highest_executed: u64,
     /// How far the customer has read the feed.
     pub(super) place: FeedPlace,
-    /// Up to this event, a fork may have discarded the files of the feed.
-    discarded: u64,
 }
 
 impl Sales {
@@ -65,7 +63,6 @@ impl Sales {
             highest_seen: 0,
             highest_executed: 0,
             place: FeedPlace::after(0),
-            discarded: 0,
         }
     }
 
@@ -106,10 +103,6 @@ impl Sales {
     /// The highest rules that were in force on any node when it last ran.
     pub(in crate::cluster) fn rules(&self) -> u32 {
         self.states.iter().map(|&(rules, _)| rules).max().unwrap_or(0)
-    }
-
-    pub(in crate::cluster) const fn on_fork(&mut self) {
-        self.discarded = self.highest_executed;
     }
 
     pub(super) fn on_new_customer(&mut self) {
@@ -167,12 +160,6 @@ impl Sales {
         let is_stored = place == self.place;
         let events = match place.advance(page) {
             Ok(events) => events,
-            Err(FeedError::TooLate { oldest, .. })
-                if (1..=self.discarded + 1).contains(&oldest) =>
-            {
-                place = FeedPlace::after(oldest - 1);
-                Vec::new()
-            }
             Err(error @ FeedError::OtherHistory { .. }) => return Err(format!("I-50: {error}")),
             Err(error) => return Err(format!("I-47: the customer at {place}: {error}")),
         };

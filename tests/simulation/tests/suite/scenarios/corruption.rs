@@ -4,7 +4,7 @@
 //! In the totals, `losses` counts logs that were truncated because of damage.
 
 use coracle_simulation::cluster::fixture::Fixture;
-use coracle_simulation::cluster::{Failure, FaultKind};
+use coracle_simulation::cluster::{Failure, FaultKind, InjectedBug};
 
 use super::TestResult;
 
@@ -258,4 +258,32 @@ fn the_header_checksums_of_a_snapshot_are_synced_when_its_recording_ends() -> Te
         assert_eq!(fixture.world().durable_bytes(host, path), Some(written));
     }
     Ok(())
+}
+
+/// Of two running members, one has a hole just where the log of the other ends. Returns the leader.
+fn leader_beside_a_hole(bug: InjectedBug) -> Result<Option<usize>, Failure> {
+    let mut fixture = Fixture::with_settings(71, 3, SAFE)?;
+    runtime::point::inject_bug(bug.name());
+    let leader = fixture.leader()?;
+    let others = fixture.others(&[leader]);
+    let (lagging, damaged) = (others[0], others[1]);
+    fixture.await_answers(10)?;
+    fixture.kill(lagging);
+    fixture.await_answers(30)?;
+    fixture.kill(leader);
+    fixture.kill(damaged);
+    fixture.start(lagging);
+    fixture.run(1_000)?;
+    let end = fixture.members()[lagging].append;
+    assert!(fixture.flip_bit(damaged, LOG, end.cast_unsigned() + 40));
+    fixture.start(damaged);
+    fixture.run(5_000)?;
+    Ok(fixture.current_leader())
+}
+
+#[test]
+fn a_member_that_votes_as_if_its_log_ended_at_a_hole_is_found() {
+    assert_eq!(leader_beside_a_hole(InjectedBug::None), Ok(None));
+    let failure = leader_beside_a_hole(InjectedBug::HoleVotesShort).unwrap_err();
+    assert!(failure.description.starts_with("I-4"), "{failure}");
 }
