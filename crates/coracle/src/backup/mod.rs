@@ -214,7 +214,9 @@ pub(crate) fn examine(
     let holes = scan.covered.iter().map(|it| it.0).chain(damage.map(|_| end.position));
     let mut damaged_places: Vec<_> = holes.map(|position| (log.id, position)).collect();
     damaged_places.extend(checked.iter().flat_map(|it| it.damaged_places(&recordings)));
-    checked.retain(|it| !is_cut || it.point.position <= end.position);
+    // A damaged snapshot beyond a hole is named too: intact, it would have covered the hole.
+    let is_named = |it: &CheckedSnapshot| limit == Limit::End && it.damage.is_some();
+    checked.retain(|it| !is_cut || it.point.position <= end.position || is_named(it));
     let (intact, damaged): (Vec<_>, Vec<_>) = checked.iter().partition(|it| it.damage.is_none());
     let recorded = recording_log.terms();
     let is_unrecorded = |found: &TermRecord| recorded.iter().all(|it| it.term != found.term);
