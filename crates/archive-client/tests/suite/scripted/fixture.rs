@@ -156,7 +156,10 @@ impl FakeArchive {
             assembler.on_fragment(fragment, |message| messages.push(message.payload().to_vec()));
         });
         for bytes in messages {
-            self.on_request(&Request::decode(&bytes).unwrap().unwrap());
+            // Like Aeron's archive, this one ignores the requests that only Coracle has.
+            if let Some(request) = Request::decode(&bytes).unwrap() {
+                self.on_request(&request);
+            }
         }
     }
 
