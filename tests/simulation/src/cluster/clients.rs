@@ -86,6 +86,8 @@ impl Clients {
             let is_first = self.processes.values().any(|ids| ids.first() == Some(&id));
             let shortest = if is_first { 0 } else { DISTINCT_LENGTH };
             client.lengths.insert(number, length.max(shortest));
+        } else if let Some(length) = self.fixed_length.filter(|_| number % 4 == 0) {
+            client.lengths.insert(number, length);
         }
         let mut content = Vec::new();
         self.fill((id, number), &mut content);
@@ -97,8 +99,7 @@ impl Clients {
     fn fill(&self, (id, number): MessageId, target: &mut Vec<u8>) {
         let drawn_length =
             self.clients.get(&id).and_then(|client| client.lengths.get(&number)).copied();
-        let fixed_length = self.fixed_length.filter(|_| number % 4 == 0);
-        fill_message(self.seed, (id, number), drawn_length.or(fixed_length), target);
+        fill_message(self.seed, (id, number), drawn_length, target);
     }
 
     /// Called when a client has submitted its next message.

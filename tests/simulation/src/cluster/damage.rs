@@ -224,6 +224,13 @@ impl SimulationRun {
         Some(path)
     }
 
+    /// Remembers a change of one byte that a scenario is about to make, if it hits a piece.
+    pub(super) fn note_change(&mut self, member: usize, path: &Path, offset: usize, byte: u8) {
+        let (pieces, change) = (self.pieces_of(member), Change { offset, bytes: vec![byte] });
+        let scar = pieces.iter().filter(|it| it.1.path == path).find_map(|it| change.scar(it));
+        scar.into_iter().for_each(|scar| self.checker.add_scar(member, scar));
+    }
+
     fn add_scar(&mut self, member: usize, scar: Scar, all: &mut [Pieces]) {
         all[member].entry(scar.id.clone()).and_modify(|piece| piece.is_intact = false);
         self.checker.add_scar(member, scar);

@@ -183,8 +183,11 @@ impl Fixture {
         self.simulation.checker.mark_corrupt(member, self.elapsed());
         let Ok(file) = self.files(self.host(member)).open(Path::new(path)) else { return false };
         let mut byte = [0];
-        runtime::files::read_exact_at(&*file, &mut byte, at).is_ok()
-            && runtime::files::write_all_at(&*file, &[byte[0] ^ 1], at).is_ok()
+        if runtime::files::read_exact_at(&*file, &mut byte, at).is_err() {
+            return false;
+        }
+        self.simulation.note_change(member, Path::new(path), at as usize, byte[0] ^ 1);
+        runtime::files::write_all_at(&*file, &[byte[0] ^ 1], at).is_ok()
     }
 
     /// Asks a member to prepare its end, as SIGTERM does. Stop it once the handle is prepared.

@@ -134,7 +134,8 @@ fn s_56_logs_that_are_damaged_in_different_places_repair_each_other() -> TestRes
         let mut fixture = killed(seed, members, 0)?;
         for member in 0..members {
             for place in 0..3 {
-                let at = 1_000 + 1_001 * (place * members + member) as u64;
+                // No frame is this long.
+                let at = 1_000 + 1_501 * (place * members + member) as u64;
                 assert!(fixture.flip_bit(member, LOG, at));
             }
             fixture.start(member);

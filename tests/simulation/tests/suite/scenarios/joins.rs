@@ -371,6 +371,7 @@ const CHECKED: &str = "checksums yes\nsync data";
 #[test]
 fn the_only_snapshot_is_put_together_if_it_is_damaged_on_all_members() -> TestResult {
     let mut fixture = cluster(40, 3, CHECKED)?;
+    fixture.pad_snapshots(6);
     fixture.leader()?;
     snapshot_and_purge(&mut fixture, &[0, 1, 2])?;
     for member in 0..3 {
@@ -385,7 +386,10 @@ fn the_only_snapshot_is_put_together_if_it_is_damaged_on_all_members() -> TestRe
     }
     (0..3).for_each(|member| fixture.start(member));
     fixture.await_answers(20)?;
-    (0..3).for_each(|member| assert!(fixture.errors(member).contains("is repaired")));
+    for member in 0..3 {
+        let is_repaired = fixture.wait(20_000, |it| it.errors(member).contains("is repaired"))?;
+        assert!(is_repaired, "member {member}: {}", fixture.errors(member));
+    }
     assert_eq!(fixture.finish()?.totals.joins, 0);
     Ok(())
 }
