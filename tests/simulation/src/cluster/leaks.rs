@@ -126,7 +126,8 @@ impl SimulationRun {
     /// `member_baseline`. Returns `None` if there is no such member.
     pub(super) fn find_member_leak(&self) -> Option<String> {
         let baseline = self.member_baseline.as_ref()?;
-        let has_retention = self.plan.snapshots != SnapshotConfig::default();
+        // A typed service takes snapshots by default, once the time of the log has passed an hour.
+        let has_retention = self.plan.snapshots != SnapshotConfig::default() || self.plan.has_shop;
         let allowance = if has_retention { RETENTION_GROWTH } else { 0 }
             + if self.plan.has_queries || self.plan.has_feed { QUERY_GROWTH } else { 0 }
             + if self.plan.has_shop { QUERY_GROWTH } else { 0 };
