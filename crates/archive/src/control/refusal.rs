@@ -6,7 +6,7 @@ use wire::archive::response::ArchiveErrorCode;
 pub(crate) struct Refusal {
     pub(crate) code: ArchiveErrorCode,
     pub(crate) message: String,
-    /// Position at which the recording may be corrupt; `None` if the request fails for another reason.
+    /// Where the recording may be corrupt; `None` if the request fails for another reason.
     pub(crate) corrupt_at: Option<i64>,
 }
 

@@ -61,7 +61,8 @@ pub(super) enum FeedError {
     Encode(#[from] wire::bytes::EncodeError),
     #[error(
         "a new copy of the log has replaced the one that the services have read up to {0}, \
-         because no member could continue or repair that. Restart the standby: its services will then load the newer snapshot that it has copied"
+         because no member could continue or repair that. Restart the standby: its services will \
+         then load the newer snapshot that it has copied"
     )]
     LogPurged(i64),
     #[error(

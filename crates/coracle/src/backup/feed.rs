@@ -101,8 +101,9 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// Tells missing and damaged events from those that the members had not either. `first_of_older`
-    /// is the first event of a snapshot other than the newest, for which expiries are not noted.
+    /// Tells missing and damaged events from those that the members had not either.
+    /// `first_of_older` is the first event of a snapshot other than the newest, for which expiries
+    /// are not noted.
     fn judge(&mut self, verified: &Verified, spans: &[Span], first_of_older: Option<i64>) {
         for &Lack { first, last, is_lost } in &verified.lacking {
             let events = format!("feed of service {}: events {first} to {last}", self.service_id);

@@ -1,5 +1,5 @@
-//! Checks the copy that a backup or a standby has made, and restores or repairs members from it: see
-//! docs/operating/restore.md.
+//! Checks the copy that a backup or a standby has made, and restores or repairs members from it:
+//! see docs/operating/restore.md.
 //!
 //! The functions here block, and never change the copy. To make a copy, see
 //! [`BackupConfiguration`](crate::BackupConfiguration).

@@ -125,7 +125,11 @@ fn to_json(contents: &Contents) -> Value {
         "start": point(&contents.start),
         "end": point(&contents.end),
         "snapshots": contents.snapshots.iter().map(point).collect::<Vec<_>>(),
-        "feed": {"files": contents.feed.count, "bytes": contents.feed.bytes, "lost": contents.feed.lost},
+        "feed": {
+            "files": contents.feed.count,
+            "bytes": contents.feed.bytes,
+            "lost": contents.feed.lost,
+        },
         "errors": damage(contents).collect::<Vec<_>>(),
     })
 }
