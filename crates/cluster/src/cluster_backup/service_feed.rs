@@ -197,6 +197,8 @@ impl ServiceFeed {
         if self.log.is_some() && self.log != recording_log.recording_id() {
             return Err(FeedError::LogPurged(self.position.0));
         }
+        // `name_sources` needs this publication before the first replay.
+        self.to_services.poll()?;
         let (received, before) = (self.receive()?, self.position);
         let next = match &mut self.state {
             State::Waiting(_) if !may_start => None,
