@@ -25,6 +25,8 @@ pub struct MemberState {
     pub append: i64,
     /// Elections that the member has entered since its last start.
     pub elections: u64,
+    /// Copies of a part of the log that the member has begun since its last start.
+    pub replications: u64,
     /// Whether the member lost a part of its log and has not recovered it yet.
     pub has_lost_entries: bool,
 }
@@ -191,6 +193,7 @@ impl Fixture {
                 commit: view.commit,
                 append: view.append,
                 elections: view.counters.elections,
+                replications: view.counters.replications,
                 has_lost_entries: view.has_lost_entries,
             })
             .collect()

@@ -86,10 +86,10 @@ fn s_30_missed_terms_arrive_in_one_copy() -> TestResult {
     let (mut fixture, away) = after_missed_terms(30)?;
     assert!(fixture.terms() >= 7, "{} terms", fixture.terms());
     fixture.start(away);
-    // A member that has led may lack the end of its term, so others may have copied too.
-    let copies = fixture.finish()?.totals.replications;
-    assert!((1..=2).contains(&copies), "{copies} copies");
-    Ok(())
+    let committed = fixture.committed();
+    assert!(fixture.wait(10_000, |it| it.applied(away) > committed)?);
+    assert_eq!(fixture.members()[away].replications, 1);
+    fixture.finish().map(drop)
 }
 
 #[test]

@@ -107,18 +107,18 @@ fn a_member_with_a_corrupt_log_reports_it_and_recovers_the_log_from_the_others()
 }
 
 #[test]
-fn a_single_member_with_a_corrupt_log_does_not_start() {
+fn a_single_member_with_a_corrupt_log_waits_and_keeps_the_rest() {
     let mut fixture = Script::new(9, 1, "");
     let mut client = fixture.connect();
     for number in 1..=40 {
         assert_eq!(fixture.ask(&mut client, &[7; 900]), number);
     }
+    let end = fixture.members()[0].append;
     fixture.kill(0);
     assert!(fixture.flip_bit(0, LOG, 20_000));
-    fixture.expect_exit(0);
     fixture.start(0);
-    let halts = fixture.await_exit(0).to_string();
-    assert!(halts.contains("there is no quorum"), "{halts}");
+    fixture.until("the report", |it| it.errors(0).contains("no member has that piece"));
+    assert_eq!((fixture.current_leader(), fixture.members()[0].append), (None, end));
 }
 
 #[test]
