@@ -226,7 +226,7 @@ fn exchange(context: &TestContext) -> Result<String, String> {
 /// Aeron gives no pieces. So the member truncates its log at the hole, and copies the rest.
 fn damaged_log(context: &TestContext) -> Result<String, String> {
     let plan = Plan::new(&context.work, 3).with("aeron.cluster.appointed.leader.id", "0");
-    let mut fixture = Fixture::with_plan(context, [Aeron, Coracle, Coracle], plan)?;
+    let mut fixture = Fixture::with_plan(context, [Aeron, Aeron, Coracle], plan)?;
     fixture.under_load(400, |nodes| nodes.remove(2).finish())?;
     let archive = fixture.plan.home(2).join("archive");
     let text = |error: std::io::Error| error.to_string();
