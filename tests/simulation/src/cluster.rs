@@ -112,8 +112,14 @@ const LEADERLESS_TIMEOUTS_MAX: i64 = 3;
 const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(30);
 
 /// Pairs of an event's name and its minimum count per seed, as an average over many seeds. Lower
-/// averages mean that the runs do too little to find bugs.
-pub const TOTALS_PER_SEED_MIN: [(&str, u64); 2] = [("leaders", 2), ("messages acknowledged", 200)];
+/// averages mean that the runs do too little to find bugs. Events with the minimum 0 need not occur:
+/// members repair a damaged log, and give up a part of it only in a rare kind of join.
+pub const TOTALS_PER_SEED_MIN: [(&str, u64); 4] = [
+    ("leaders", 2),
+    ("messages acknowledged", 200),
+    ("partial log losses", 0),
+    ("logs recovered after a loss", 0),
+];
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -62,8 +62,10 @@ fn low_totals(totals: &Totals, seeds: u64, totals_min: &[(&str, u64)]) -> Vec<St
         return Vec::new();
     }
     let describe = |(name, count): &(&str, u64)| {
-        let minimum = totals_min.iter().find(|(known, _)| known == name).map_or(0, |it| it.1);
+        let listed = totals_min.iter().find(|(known, _)| known == name).map(|it| it.1);
+        let minimum = listed.unwrap_or(0);
         match *count {
+            0 if listed == Some(0) => None,
             0 => Some(format!("never occurred: {name}")),
             count if count < minimum.saturating_mul(seeds) => {
                 Some(format!("fewer than {minimum} per seed on average: {name}"))
@@ -80,8 +82,8 @@ mod tests {
 
     #[test]
     fn totals_below_their_minimum_are_reported_unless_there_are_few_seeds() {
-        let totals = vec![("crashes", 0), ("answers", 99), ("elections", 100)];
-        let totals_min = [("answers", 2), ("elections", 2)];
+        let totals = vec![("crashes", 0), ("answers", 99), ("elections", 100), ("losses", 0)];
+        let totals_min = [("answers", 2), ("elections", 2), ("losses", 0)];
         let low = low_totals(&totals, 50, &totals_min);
         let answers = "fewer than 2 per seed on average: answers";
         assert_eq!(low, ["never occurred: crashes", answers]);
