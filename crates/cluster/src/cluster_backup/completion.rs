@@ -22,6 +22,8 @@ pub(super) struct Completion {
     pub(super) is_due: bool,
     /// Position of a snapshot that was copied, and not reported yet.
     pub(super) snapshot: Option<Position>,
+    /// Whether a snapshot was found damaged after this round had chosen what to copy.
+    pub(super) is_round_due: bool,
     pub(super) is_pruning_due: bool,
     /// Whether a new copy of the log has replaced another since the last deletions.
     pub(super) has_replaced_log: bool,
@@ -49,11 +51,15 @@ impl Running {
             let (id, position) = (id.0, position.0);
             let text = format!("the copy of {what} is damaged at {position} of recording {id}");
             self.record_error(&text, now);
-            match &mut self.phase {
-                Phase::Follow(_, next_query) if is_snapshot => *next_query = now.mono,
-                Phase::Scan(_) => self.begin_copy(now),
-                _ => {}
+            self.completion.is_round_due |= is_snapshot;
+            if matches!(self.phase, Phase::Scan(_)) {
+                self.begin_copy(now);
             }
+        }
+        if let Phase::Follow(_, next_query) = &mut self.phase
+            && std::mem::take(&mut self.completion.is_round_due)
+        {
+            *next_query = now.mono;
         }
         // Nothing is deleted then, and the next round reads the snapshot again.
         if let Some(text) = self.damage.read_error.take() {

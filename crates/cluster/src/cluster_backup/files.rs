@@ -258,6 +258,12 @@ impl ServiceFiles {
     }
 }
 
+/// The members to ask. A new copy stores their list only with its first snapshot, which waits for
+/// the files.
+fn sources<'a>(source: Option<&'a Source>, stored: &'a [ClusterMember]) -> &'a [ClusterMember] {
+    source.filter(|_| stored.is_empty()).map_or(stored, |it| &it.members)
+}
+
 impl Running {
     /// Advances the files, and publishes how far they are.
     pub(super) fn poll_files(&mut self, now: Now) -> Result<Work, Halt> {
@@ -271,7 +277,8 @@ impl Running {
         } = &mut self.files;
         let wanted = services.values().flat_map(|it| [Some(it.newest), it.oldest]).flatten();
         let read = lists.poll(wanted, (&mut self.archive, &handle), &mut self.cleanup, now);
-        let received = requests.poll((&self.config, &self.members.members), &handle, |message| {
+        let members = sources(self.connection.as_ref().map(|it| &it.source), &self.members.members);
+        let received = requests.poll((&self.config, members), &handle, |message| {
             *has_old_member |= !*is_standby && HeartbeatResponse::decode(message).is_ok();
             let Ok(piece) = FilePiece::decode(message) else { return };
             *has_piece = true;
@@ -320,7 +327,10 @@ impl Running {
                 let folder = config.directory.join(feed_folder(service_id));
                 Box::new(Keeper::new(ports, folder, READ_RATE, now.mono).for_backup())
             };
-            let known = (&*lists, &self.members.members[..]);
+            let known = (
+                &*lists,
+                sources(self.connection.as_ref().map(|it| &it.source), &self.members.members),
+            );
             work = work.and(files.keep(known, new_keeper, (now.mono, errors)));
             let Some(keeper) = &mut files.keeper else { continue };
             if let Some(failure) = keeper.failure().filter(|it| it.is_fatal) {

@@ -106,6 +106,7 @@ impl Machines {
     fn back_up_once(&mut self) -> Value {
         self.start_backup("--once");
         assert_eq!(self.await_exit(BACKUP), Some(0), "{}", self.output(BACKUP));
+        assert!(!self.output(BACKUP).contains("no member sends"), "{}", self.output(BACKUP));
         self.verify().1["end"].clone()
     }
 
