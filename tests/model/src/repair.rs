@@ -6,7 +6,7 @@
 //!
 //! Pieces that are under way are not a part of the state. Instead their two ends are checked apart:
 //! a source gives only entries of the term that the piece names, however long it reads
-//! ([`Reading`]), and any such piece may arrive at any time ([`Piece::of_term`]).
+//! ([`Reading`]), and any such piece may arrive at any time (`Piece::of_term`).
 
 use std::collections::BTreeSet;
 

@@ -223,7 +223,7 @@ impl LogRepair {
                 Some(_) => self.index += 1,
             },
         }
-        if let Some(place) = wanted.or(self.holes.get(self.index).map(|hole| (hole.0, 0))) {
+        if let Some(place) = wanted.or_else(|| self.holes.get(self.index).map(|hole| (hole.0, 0))) {
             let request = remote.read_piece(theirs.0, place.0, place.1, PIECE_LENGTH_MAX);
             self.step = Step::Reading(request, place, now.mono + PIECE_TIMEOUT);
             return Ok(None);

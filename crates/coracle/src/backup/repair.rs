@@ -165,7 +165,7 @@ fn common_end(member: Option<LogIdentity>, copy: Option<LogIdentity>) -> Result<
     };
     let end = member.zip(copy).and_then(|(member, copy)| match member.id == copy.id {
         true => Some(i64::MAX),
-        false => fork(member, copy).or(fork(copy, member)),
+        false => fork(member, copy).or_else(|| fork(copy, member)),
     });
     end.ok_or_else(|| {
         let [member, copy] = [member, copy]

@@ -68,9 +68,8 @@ pub fn restore(
         let length: u64 = copies.iter().map(|it| it.length).sum();
         match &target.feed {
             None => check_space(&target.archive, length + contents.feed.bytes)?,
-            Some(feed) => {
-                check_space(&target.archive, length).and(check_space(feed, contents.feed.bytes))?
-            }
+            Some(feed) => check_space(&target.archive, length)
+                .and_then(|()| check_space(feed, contents.feed.bytes))?,
         }
     }
     for directory in [&target.cluster, &target.archive] {

@@ -38,7 +38,7 @@ impl ClusteredService for Emitter {
         session: Option<ClusterSessionId>,
         message: &[u8],
     ) {
-        (0..25).for_each(|_| _ = cluster.emit(&vec![b'x'; 100_000]).unwrap());
+        (0..25).for_each(|_| cluster.emit(&vec![b'x'; 100_000]).unwrap());
         self.count += 1;
         cluster.set_gauge(self.gauge.unwrap(), self.count);
         let _ = cluster.send(session.unwrap(), message);
