@@ -112,8 +112,8 @@ const LEADERLESS_TIMEOUTS_MAX: i64 = 3;
 const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(30);
 
 /// Pairs of an event's name and its minimum count per seed, as an average over many seeds. Lower
-/// averages mean that the runs do too little to find bugs. Events with the minimum 0 need not occur:
-/// members repair a damaged log, and give up a part of it only in a rare kind of join.
+/// averages mean that the runs do too little to find bugs. Events with the minimum 0 need not
+/// occur: members repair a damaged log, and give up a part of it only in a rare kind of join.
 pub const TOTALS_PER_SEED_MIN: [(&str, u64); 4] = [
     ("leaders", 2),
     ("messages acknowledged", 200),
