@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cluster::control::{Doubt, Failure};
 use cluster_client::operator::OperatorClient;
 use runtime::identity::Role;
 use runtime::{Nanos, Ports};
@@ -12,6 +11,19 @@ use wire::cluster::operator::{Command, Outcome};
 use super::media_driver::MediaDriver;
 use super::members::{self, LocalEndpoint};
 use super::{ConnectOptions, ConnectionError};
+
+/// Why no verdict of the leader has arrived. A client is built without the crate that has the
+/// member's own doubts.
+#[derive(Debug, thiserror::Error)]
+enum Doubt {
+    #[error("the leader no longer answers, and may have executed the request")]
+    Disconnected,
+    #[error(
+        "the request is not done after {} s, but the leader may still execute it",
+        .0.as_millis() / 1000
+    )]
+    Timeout(Nanos),
+}
 
 /// How long the members get to say who leads, before they are asked again.
 const ROUND: Nanos = Nanos::from_millis(500);
@@ -116,7 +128,12 @@ impl RemoteCluster {
             let sent = self.operator.send(leader, command, member_id.unwrap_or(-1));
             if let Some(id) = sent.map_err(failed)? {
                 let response = self.await_response(leader, id, (deadline, timeout));
-                let response = response.map_err(|doubt| failed(Failure::Unknown(doubt)))?;
+                let response = response.map_err(|doubt| {
+                    failed(format!(
+                        "the outcome is unknown: {doubt}; check the cluster's state before you \
+                         repeat it"
+                    ))
+                })?;
                 if response.outcome != Outcome::NotLeader {
                     return Ok(response);
                 }

@@ -59,8 +59,6 @@ pub enum Doubt {
     Election,
     #[error("the member has ended, and the request may still take effect; {CHECK}")]
     Ended,
-    #[error("the leader no longer answers, and may have executed the request; {CHECK}")]
-    Disconnected,
     #[error(
         "the request is not done after {} s, but the leader may still execute it; {CHECK}",
         .0.as_millis() / 1000
