@@ -4,7 +4,7 @@
 //! `unshare` (util-linux) creates the namespace, and `ip` (iproute2) its interfaces. Then the test
 //! program starts itself again inside the namespace, to run the same test there.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, clippy::print_stdout)] // For the helper functions of the tests.
+#![allow(clippy::unwrap_used)] // For the helper functions of the tests.
 #![allow(clippy::disallowed_methods)] // Tests of the operating system may read its clock.
 //!
 //! They are a program of their own, because a child process briefly inherits the file locks of the
@@ -30,7 +30,7 @@ const OTHER_NETWORK: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const VETH_ADDRESS: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);
 
 /// Returns true inside the namespace: the test must then continue. Outside, runs the test in a new
-/// namespace and returns false. Also returns false if this machine cannot create a namespace.
+/// namespace and returns false. Panics if this machine cannot create a namespace.
 fn is_in_namespace(test: &str) -> bool {
     if env::var_os(INSIDE).is_some() {
         return true;
@@ -40,13 +40,13 @@ fn is_in_namespace(test: &str) -> bool {
         command.args(["--map-root-user", "--net", "sh", "-c", script, "sh"]);
         command
     };
-    if !unshare(INTERFACES).status().is_ok_and(|status| status.success()) {
-        println!("{test}: not run, because this machine cannot create a network namespace");
-        return false;
-    }
+    let can_run = unshare(INTERFACES).status().is_ok_and(|status| status.success());
+    assert!(can_run, "not run: `unshare` and `ip` cannot create a network namespace here");
     let mut command = unshare(&format!("{INTERFACES} && exec \"$@\""));
     command.arg(env::current_exe().unwrap()).args([test, "--exact", "--nocapture"]);
-    assert!(command.env(INSIDE, "1").status().unwrap().success());
+    let output = command.env(INSIDE, "1").output().unwrap();
+    // A name that matches no test would succeed too.
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
     false
 }
 

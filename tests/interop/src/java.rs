@@ -142,9 +142,7 @@ mod tests {
 
     #[test]
     fn a_source_that_does_not_compile_is_an_error() {
-        if output_of("javac", &["-version"]).is_err() {
-            return;
-        }
+        assert!(output_of("javac", &["-version"]).is_ok(), "not run: `javac` is missing");
         let work = std::env::temp_dir().join(format!("coracle-java-{}", std::process::id()));
         let (sources, classes) = (work.join("sources"), work.join("classes"));
         std::fs::create_dir_all(&sources).unwrap();

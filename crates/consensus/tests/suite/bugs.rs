@@ -2,7 +2,7 @@
 //! violates an invariant. docs/internals/election.md explains rules such as P1 or H4, and
 //! docs/internals/invariants.md the invariants I-1 to I-28.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)] // Helpers of tests.
+#![allow(clippy::unwrap_used)] // Helpers of tests.
 
 use crate::world::{run_with_corruption, run_with_faults};
 use consensus::Rules;
@@ -10,30 +10,18 @@ use consensus::Rules;
 type Switch = (&'static str, fn(&mut Rules));
 
 /// A short name for each rule, and how to switch it off. The last two rules have no id.
-///
-/// This command prints for each rule the first of 300 seeds that shows a violation without it:
-/// `CONSENSUS_SEEDS=300 cargo test -p coracle-consensus --all-features every_rule -- --nocapture`.
-const SWITCHES: [Switch; 22] = [
+/// Rules that these seeds seldom need are left to docs/internals/model-check.md and to the tests of
+/// single cores.
+const SWITCHES: [Switch; 11] = [
     ("p1", |rules| rules.p1_persist_before_vote = false),
-    ("p2", |rules| rules.p2_term_first = false),
-    ("p3", |rules| rules.p3_drop_terms_past_end_at_load = false),
     ("l1", |rules| rules.l1_record_term_on_entry = false),
     ("l2", |rules| rules.l2_count_own_term_only = false),
     ("l3", |rules| rules.l3_readiness_of_recorded_term = false),
     ("l4", |rules| rules.l4_step_down = false),
-    ("f1", |rules| rules.f1_compare_tables = false),
-    ("f2", |rules| rules.f2_term_before_data = false),
     ("f3", |rules| rules.f3_term_before_append_position = false),
-    ("f4", |rules| rules.f4_commit_of_adopted_leader = false),
-    ("f5", |rules| rules.f5_never_cut_committed = false),
-    ("f6", |rules| rules.f6_refuse_incoherent_terms = false),
-    ("v1", |rules| rules.v1_promise = false),
-    ("v2", |rules| rules.v2_way_out = false),
-    ("v3", |rules| rules.v3_answer_older_leader = false),
     ("h1", |rules| rules.h1_silent_after_loss = false),
     ("h2", |rules| rules.h2_whole_before_regained = false),
     ("h3", |rules| rules.h3_loss_before_cut = false),
-    ("h4", |rules| rules.h4_own_terms_bind = false),
     ("commit", |rules| rules.commit_within_recorded = false),
     ("vote", |rules| rules.vote_saved = false),
 ];
@@ -49,26 +37,6 @@ fn find((name, switch): Switch, members: usize, count: u64) -> Option<(u64, Stri
         let (_, violation) = simulate(seed, members, rules, 4_000);
         violation.map(|text| (seed, text))
     })
-}
-
-#[test]
-fn seeds_are_searched_for_every_rule() {
-    let Some(count) = std::env::var("CONSENSUS_SEEDS").ok().and_then(|text| text.parse().ok())
-    else {
-        return;
-    };
-    for (name, switch) in SWITCHES {
-        let found = find((name, switch), 3, count);
-        println!(
-            "{name}: {}",
-            found.map_or_else(
-                || "not found".into(),
-                |(seed, text)| {
-                    format!("seed {seed}: {}", text.chars().take(150).collect::<String>())
-                }
-            )
-        );
-    }
 }
 
 /// Returns the text of the first violation without this rule. Panics if `count` seeds show none.
@@ -101,6 +69,16 @@ fn a_leader_that_never_steps_down_is_found() {
 #[test]
 fn a_leader_that_serves_before_its_term_is_on_a_quorum_is_found() {
     assert!(must_find("l3", 40).contains("serves in term"));
+}
+
+#[test]
+fn a_leader_that_records_its_term_late_is_found() {
+    must_find("l1", 40);
+}
+
+#[test]
+fn an_acknowledgement_before_the_record_of_the_term_is_found() {
+    assert!(must_find("f3", 40).contains("serves in term"));
 }
 
 #[test]
