@@ -305,7 +305,11 @@ impl Consensus {
                 break;
             }
         }
-        let is_election_complete = self.election.state() == ElectionState::Closed;
+        let after = self.election.state();
+        if after != before {
+            self.ctx.assert_invariants(&self.election);
+        }
+        let is_election_complete = after == ElectionState::Closed;
         self.ctx.advance_follower_snapshot(input, &self.election);
         self.ctx.advance_snapshot_reports(input, is_election_complete);
         if *input == Input::Tick {

@@ -207,6 +207,7 @@ impl Context {
             out: _,
             counters: _,
             halt,
+            checked: _,
         } = self;
         let Leadership {
             term,

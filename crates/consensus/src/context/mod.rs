@@ -1,6 +1,7 @@
 //! The state of a member that all phases of [`Election`](crate::election::Election) share.
 
 pub(crate) mod digest;
+mod invariants;
 pub(crate) mod random;
 pub(crate) mod waits;
 
@@ -156,6 +157,7 @@ pub(crate) struct Context {
     pub(crate) out: ActionQueues,
     pub(crate) counters: Counters,
     pub(crate) halt: Option<Halt>,
+    checked: Option<invariants::Checked>,
 }
 
 impl Context {
@@ -211,6 +213,7 @@ impl Context {
                 ..Counters::default()
             },
             halt: None,
+            checked: None,
             config,
         };
         if let Some(from) = dropped {
@@ -458,6 +461,7 @@ impl Context {
 
     /// Closes the log, and rolls back what is not committed. The agent answers with `LogLeft`.
     pub(crate) fn leave_log(&mut self) {
+        self.assert_log_and_votes();
         // Services that have already received the request to join the log still acknowledge it.
         let is_join_unsent = self.out.discard_log_actions();
         self.state.services.abandon_join(!is_join_unsent);

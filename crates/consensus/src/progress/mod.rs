@@ -166,6 +166,7 @@ impl Consensus {
         if ctx.halt.is_some() {
             return;
         }
+        ctx.assert_invariants(&self.election);
         // A longer span was a pause of this member, in which its disk and services may have had no
         // chance to advance either.
         let span_max = Nanos(ctx.config.timeouts.leader_heartbeat_timeout.0 / 2);

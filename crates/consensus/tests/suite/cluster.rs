@@ -27,7 +27,9 @@ fn run(members: usize, count: u64, simulate: Simulation) -> Totals {
     let first = std::env::var("CONSENSUS_FIRST").ok().and_then(|text| text.parse().ok());
     let first = first.unwrap_or(0);
     for seed in first..first + count {
-        let (check, violation) = simulate(seed, members, Rules::default(), 3_000);
+        let result = std::panic::catch_unwind(|| simulate(seed, members, Rules::default(), 3_000));
+        let (check, violation) =
+            result.unwrap_or_else(|_| panic!("{members} members, seed {seed}: an assertion fails"));
         assert!(violation.is_none(), "{members} members, seed {seed}: {}", violation.unwrap());
         totals.merge(&check.totals);
     }

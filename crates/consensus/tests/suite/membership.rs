@@ -7,8 +7,8 @@ use crate::bench::{Bench, canvass, request, term, votes};
 use crate::world::node::Disk;
 use crate::world::{Faults, World};
 use consensus::{
-    Consensus, ElectionState, Incarnation, Introduction, KnownMemberships, MemberId, Membership,
-    Recovery, Rules, Seat,
+    ElectionState, Incarnation, Introduction, KnownMemberships, MemberId, Membership, Recovery,
+    Rules, Seat,
 };
 
 /// Number of nodes in the simulation. Not all of them are members.
@@ -118,7 +118,7 @@ fn new_members_do_not_continue_without_the_member_that_has_the_log() {
         if !is_settled {
             cuts += 1;
             let mut cores = world.nodes[1..3].iter().filter_map(|node| node.core.as_ref());
-            assert!(!cores.any(Consensus::is_leading), "cut after {delay} steps");
+            assert!(!cores.any(|core| core.is_leading()), "cut after {delay} steps");
         }
         world.heal();
         world.must_converge(6_000);

@@ -471,7 +471,8 @@ impl World {
 
     /// The active leader, if there is one. Of several, the one with the highest term.
     pub fn leader(&self) -> Option<usize> {
-        let leads = |node: &&Node| node.core.as_ref().is_some_and(consensus::Consensus::is_leading);
+        let leads =
+            |node: &&Node| node.core.as_deref().is_some_and(consensus::Consensus::is_leading);
         self.nodes.iter().filter(leads).max_by_key(|node| node.term()).map(|node| node.index)
     }
 

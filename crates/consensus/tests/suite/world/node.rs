@@ -8,7 +8,7 @@
 
 mod holes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::{
     Admit, ArchiveAction, ArchiveInput, ClientAction, ClientInput, ClusterSessionId, Config,
@@ -264,7 +264,7 @@ pub struct Node {
     pub config: Config,
     pub disk: Disk,
     /// `None` while the node is down.
-    pub core: Option<Consensus>,
+    pub core: Option<Box<Consensus>>,
     agent: Agent,
     service: Service,
     /// When a node that is down starts again; `u64::MAX` if it was removed from the cluster.
@@ -346,7 +346,7 @@ impl Node {
         self.service.position = position as usize / 32;
         // The service acknowledges its start. A relevant id of -1 would mean that the start failed.
         self.agent.acks.push((0, position, 1));
-        self.core = Some(core);
+        self.core = Some(Box::new(core));
     }
 
     pub fn crash(&mut self) {
@@ -358,21 +358,19 @@ impl Node {
         self.agent.completions.push((due, input));
     }
 
-    /// All log entries that this node can read: those on its disk, and as the leader also those of
-    /// its own stream that are not recorded yet.
-    fn readable(&self, streams: &std::collections::BTreeMap<i32, Stream>) -> Vec<Entry> {
-        let mut log = self.disk.log.clone();
-        if let Some(stream) = self.agent.stream.and_then(|session| streams.get(&session)) {
-            let recorded_count = log.len().saturating_sub(stream.base);
-            log.extend(stream.entries.iter().skip(recorded_count).cloned());
-        }
-        log
+    /// An entry that this node can read: from its disk, or as the leader from its own stream.
+    fn entry(&self, at: usize, streams: &BTreeMap<i32, Stream>) -> Option<Entry> {
+        let unrecorded = || {
+            let stream = streams.get(&self.agent.stream?)?;
+            stream.entries.get(at.checked_sub(stream.base)?)
+        };
+        self.disk.log.get(at).or_else(unrecorded).cloned()
     }
 }
 
 impl World {
     fn core(&mut self, index: usize) -> Option<&mut Consensus> {
-        self.nodes[index].core.as_mut()
+        self.nodes[index].core.as_deref_mut()
     }
 
     pub fn introduce(&mut self, index: usize, from: usize, introduction: &Introduction) {
@@ -631,23 +629,23 @@ impl World {
             let ack = ServiceInput::Ack { service, ack_id, log_position, relevant_id };
             self.feed(index, Input::Service(ack));
         }
-        let log = self.nodes[index].readable(&self.streams);
         for _ in 0..self.dice.below(30) {
             let Some(core) = &self.nodes[index].core else { return };
             let at = self.nodes[index].service.position;
             if core.commit_position().0 as usize / 32 <= at {
                 return;
             }
+            let entry = self.nodes[index].entry(at, &self.streams);
             // After a loss the commit position may be beyond the end of the log.
-            if self.nodes[index].disk.loss.is_some() && at >= log.len() {
+            if self.nodes[index].disk.loss.is_some() && entry.is_none() {
                 return;
             }
-            let Some(entry) = log.get(at) else {
+            let Some(entry) = entry else {
                 self.check.fail(format!("I-6: service of {index} cannot read {at}"));
                 return;
             };
             self.nodes[index].service.position += 1;
-            self.apply_to_service(index, at, entry);
+            self.apply_to_service(index, at, &entry);
         }
     }
 
@@ -686,8 +684,8 @@ impl World {
             if self.dice.one_in(self.faults.torn_one_in) { self.dice.below(4) } else { u64::MAX };
         let Some(mut core) = self.nodes[index].core.take() else { return false };
         let (mut count, mut sends, mut is_torn) = (0, Vec::new(), false);
-        let items = self.nodes[index].agent.snapshot_items.clone().unwrap_or_default();
-        let disk = &mut self.nodes[index].disk;
+        let Node { disk, agent, .. } = &mut self.nodes[index];
+        let items = agent.snapshot_items.as_deref().unwrap_or_default();
         let check = &mut self.check;
         let digest = &mut self.digest;
         core.drain_peers(|action| {
@@ -699,7 +697,7 @@ impl World {
             count += 1;
             match action {
                 PeerAction::Persist(record) => {
-                    is_torn |= persist(disk, record, &items, count + 1 >= crash_after);
+                    is_torn |= persist(disk, record, items, count + 1 >= crash_after);
                     if is_torn {
                         return Outcome::BackPressured;
                     }
@@ -722,20 +720,15 @@ impl World {
             }
             Outcome::Done
         });
-        let introduction = core.introduction();
+        let is_introducing = sends.iter().any(|(_, message)| message.is_introducing());
+        let introduction = is_introducing.then(|| core.introduction());
         self.nodes[index].core = Some(core);
         for (to, mut message) in sends {
             if let PeerMessage::CatchupPosition(m) = &mut message {
                 m.catchup_endpoint = format!("node{index}:1");
             }
-            let has_introduction = matches!(
-                message,
-                PeerMessage::CanvassPosition(_)
-                    | PeerMessage::RequestVote(_)
-                    | PeerMessage::Vote(_)
-                    | PeerMessage::NewLeadershipTerm(_)
-            );
-            self.send(index, to, has_introduction.then_some(&introduction), &message);
+            let introduction = introduction.as_ref().filter(|_| message.is_introducing());
+            self.send(index, to, introduction, &message);
         }
         if is_torn {
             self.check.totals.torn += 1;
@@ -1008,9 +1001,9 @@ impl World {
             self.check.fail(format!("member {index} halted: {halt:?}"));
             return;
         }
-        let log = self.nodes[index].readable(&self.streams);
+        let log = &self.nodes[index].disk.log;
         if core.role() == consensus::Role::Leader {
-            self.check.leads(index, core.leadership_term_id().0, &log);
+            self.check.leads(index, core.leadership_term_id().0, log);
         }
         if core.is_leading() {
             let term = core.leadership_term_id();
@@ -1025,7 +1018,7 @@ impl World {
         }
         let disks: Vec<&Disk> = self.nodes.iter().map(|node| &node.disk).collect();
         let member = (index, core.leadership_term_id().0);
-        self.check.commits(member, core.commit_position().0, &log, &disks);
+        self.check.commits(member, core.commit_position().0, log, &disks);
     }
 }
 
