@@ -22,6 +22,8 @@ mod credentials;
 mod deletion;
 mod error;
 mod inbox;
+#[doc(hidden)]
+pub mod local;
 mod outbox;
 mod parameters;
 mod persistent_subscription;

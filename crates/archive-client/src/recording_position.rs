@@ -46,7 +46,7 @@ impl RecordingPosition {
         Self::find(handle, archive_id, |key| key.recording_id == recording_id)
     }
 
-    fn find(
+    pub(crate) fn find(
         handle: &Handle,
         archive_id: Option<i64>,
         is_wanted: impl Fn(&Key) -> bool,
@@ -90,9 +90,9 @@ impl RecordingPosition {
 
 /// The key of the counter: recording id `i64`, session id `i32`, the length `i32` and the bytes of
 /// the source identity, archive id `i64`.
-struct Key {
-    recording_id: i64,
-    session_id: SessionId,
+pub(crate) struct Key {
+    pub(crate) recording_id: i64,
+    pub(crate) session_id: SessionId,
     /// `None` if the key ends before this field.
     archive_id: Option<i64>,
 }

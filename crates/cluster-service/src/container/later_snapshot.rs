@@ -94,7 +94,7 @@ impl Container {
             Ok(Some(LaterSnapshotMessage::TrySnapshot(it))) if it.service_id == service_id => {
                 self.on_module_answer(&mut stage, running)?;
                 if stage.recording_id.replace(it.recording_id) != Some(it.recording_id) {
-                    stage.trial = Some(self.begin_trial(&it, &handle, now)?);
+                    stage.trial = Some(self.begin_trial(&it, &handle)?);
                 }
             }
             Ok(Some(LaterSnapshotMessage::SnapshotNotFound(it))) if it.service_id == service_id => {
@@ -138,7 +138,6 @@ impl Container {
         &mut self,
         request: &TrySnapshot,
         handle: &Handle,
-        now: Now,
     ) -> Result<(Host, SnapshotLoad), String> {
         let service = self.host.new_service().ok_or("new_instance has returned no service")?;
         let mut host = Host::new(service, &self.config);
@@ -147,7 +146,7 @@ impl Container {
         host.event.position = Position(request.log_position);
         host.event.time = request.timestamp;
         host.event.leadership_term_id = request.leadership_term_id;
-        Ok((host, SnapshotLoad::new(&self.config, request.recording_id, handle, now)?))
+        Ok((host, SnapshotLoad::new(request.recording_id)))
     }
 
     fn step_trial(&mut self, stage: &mut LaterSnapshot, handle: &Handle, now: Now) -> Work {
@@ -155,7 +154,7 @@ impl Container {
         else {
             return Work::NONE;
         };
-        let result = match load.poll(handle, host, now) {
+        let result = match load.poll((&self.config, handle), host, &mut self.pending_errors, now) {
             Ok(Some(work)) => return work,
             Ok(None) => self.start_on_trial(host),
             Err(cause) => Err(cause),

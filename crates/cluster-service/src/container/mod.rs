@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The first two are variants of `Phase`. The other four are variants of `Stage`, and follow each
-//! other within `Phase::Running`. If the member has fetched a snapshot from another member, the
+//! other within `Phase::Running`. If the member has to start from another snapshot, the
 //! container begins again at `Connecting`, with a new instance of the service. If the service fails
 //! because its program lacks the rules of the log, the stage `LaterSnapshot` asks for such a fetch.
 
@@ -22,6 +22,7 @@ mod later_snapshot;
 pub(crate) mod link;
 pub(crate) mod log_reader;
 pub(crate) mod mark;
+pub(crate) mod playback;
 pub(crate) mod query_link;
 mod resource;
 pub(crate) mod service_client;
@@ -52,10 +53,11 @@ use crate::service::ClusteredService;
 use crate::snapshot::archive::SnapshotLoad;
 use crate::snapshot::files::SnapshotFiles;
 
-/// The cause with which a container ends if its service has to start again from a snapshot of
-/// another member, and has no [`ClusteredService::new_instance`].
-pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from another member: start \
-                                  the service again, or implement ClusteredService::new_instance";
+/// The cause with which a container ends if its service has to start again from another snapshot,
+/// and has no [`ClusteredService::new_instance`].
+pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from another member, or has \
+                                  given up a damaged one: start the service again, or implement \
+                                  ClusteredService::new_instance";
 
 /// Time limit for sending the last acknowledgements.
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
@@ -399,11 +401,21 @@ impl Container {
                 Ok((Stage::Recovering { search_at: at }, Work::NONE.due(at)))
             }
             Stage::Recovering { .. } => self.recover(running, handle, now),
-            Stage::Loading { commit, mut load } => match load.poll(handle, &mut self.host, now) {
-                Ok(None) => self.start(commit, running, handle, now),
-                Ok(Some(work)) => Ok((Stage::Loading { commit, load }, work)),
-                Err(error) => self.fail_start(format!("snapshot: {error}"), running, now),
-            },
+            Stage::Loading { commit, .. } if !commit.is_alive(handle) => {
+                Err(StopReason::ModuleEnded)
+            }
+            Stage::Loading { commit, mut load } => {
+                match load.poll(
+                    (&self.config, handle),
+                    &mut self.host,
+                    &mut self.pending_errors,
+                    now,
+                ) {
+                    Ok(None) => self.start(commit, running, handle, now),
+                    Ok(Some(work)) => Ok((Stage::Loading { commit, load }, work)),
+                    Err(error) => self.fail_start(format!("snapshot: {error}"), running, now),
+                }
+            }
             Stage::Active(mut active) => {
                 let mut cycle = CycleContext {
                     config: &self.config,
@@ -453,14 +465,8 @@ impl Container {
         match state.snapshot {
             None => self.start(commit, running, handle, now),
             Some(recording_id) => {
-                let load = SnapshotLoad::new(&self.config, recording_id, handle, now);
-                match load {
-                    Ok(load) => {
-                        let load = Box::new(load);
-                        Ok((Stage::Loading { commit, load }, Work::done(1)))
-                    }
-                    Err(error) => self.fail_start(format!("snapshot: {error}"), running, now),
-                }
+                let load = Box::new(SnapshotLoad::new(recording_id));
+                Ok((Stage::Loading { commit, load }, Work::done(1)))
             }
         }
     }

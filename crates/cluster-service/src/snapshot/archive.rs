@@ -1,19 +1,15 @@
 //! Records snapshots in the archive of this node, and loads them.
 
-use archive_client::{
-    ArchiveClient, Connecting, Deletion, NoCredentials, RecordingPosition, RecordingSignal,
-    ReplayLength, ReplayParameters, ReplaySession, Request, RequestError, SourceLocation,
-};
-use client::{
-    Action, ExclusivePublication, Handle, ImageAssembler, OfferError, Pending, Subscription,
-};
+use archive_client::local::RecordingStart;
+use archive_client::{ArchiveClient, Connecting, Deletion, NoCredentials, RecordingPosition};
+use client::{Action, ExclusivePublication, Handle, ImageAssembler, OfferError};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::retention::{RECORD_RATE_KEY, SNAPSHOT_OF_KEY};
-use wire::position::{Position, StreamId};
-use wire::uri::{ChannelUri, key};
+use wire::position::StreamId;
+use wire::uri::ChannelUri;
 
 use crate::container::config::Config;
-use crate::container::counters::next_search_time;
+use crate::container::playback::Playback;
 use crate::host::Host;
 use crate::service::Step;
 use crate::snapshot::PendingSnapshot;
@@ -31,14 +27,17 @@ const EMPTY_WRITE_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time limit for deleting the recording of a failed snapshot.
 const DELETION_TIMEOUT: Nanos = Nanos::from_secs(2);
 
+/// An error of the archive or the driver. The container needs only its text.
+pub(crate) type Cause = Box<dyn std::error::Error>;
+
 /// A session with the archive, while it connects or once it is open.
-enum Archive {
+pub(crate) enum Archive {
     Connecting(Box<Connecting>),
     Open(Box<ArchiveClient>),
 }
 
 impl Archive {
-    fn connect(config: &Config, handle: &Handle, now: Now) -> Result<Self, String> {
+    pub(crate) fn connect(config: &Config, handle: &Handle, now: Now) -> Result<Self, String> {
         let (cluster, service) = (config.cluster_id, config.service_id);
         let alias = |direction| format!("sc-{service}-archive-ctrl-{direction}-cluster-{cluster}");
         let channel = |direction| {
@@ -66,7 +65,7 @@ impl Archive {
     }
 
     /// One pass. Returns the archive client once its session is open, and the work that was done.
-    fn poll(&mut self, now: Now) -> Result<(Option<&mut ArchiveClient>, Work), String> {
+    pub(crate) fn poll(&mut self, now: Now) -> Result<(Option<&mut ArchiveClient>, Work), String> {
         if let Self::Connecting(connecting) = self {
             match connecting.poll(now).map_err(|error| error.to_string())? {
                 None => return Ok((None, Work::NONE.due(connecting.deadline()))),
@@ -82,113 +81,45 @@ impl Archive {
     }
 }
 
-/// Returns the archive's answer, or its error as text. Returns `Ok(None)` until the archive has
-/// answered.
-fn transpose_answer<T>(answer: Option<Result<T, RequestError>>) -> Result<Option<T>, String> {
-    answer.transpose().map_err(|error| error.to_string())
-}
-
 /// A snapshot that is being loaded.
 pub(crate) struct SnapshotLoad {
-    archive: Archive,
-    recording_id: i64,
-    channel: ChannelUri,
-    stream_id: StreamId,
-    step: LoadStep,
+    playback: Playback,
     progress: LoadProgress,
     assembler: ImageAssembler,
-    limit: ProgressLimit,
-}
-
-/// A step of the load. `end` is the position at which the recording ends.
-enum LoadStep {
-    Connect,
-    FindEnd(Request<Option<Position>>),
-    Replay { request: Request<ReplaySession>, end: Position },
-    Subscribe { pending: Pending<Subscription>, end: Position },
-    Read { subscription: Subscription, end: Position },
 }
 
 impl SnapshotLoad {
-    pub(crate) fn new(
-        config: &Config,
-        recording_id: i64,
-        handle: &Handle,
-        now: Now,
-    ) -> Result<Self, String> {
-        let channel = ChannelUri::parse(&config.replay_channel)
-            .map_err(|error| format!("{}: {error}", config.replay_channel))?;
-        Ok(Self {
-            archive: Archive::connect(config, handle, now)?,
-            recording_id,
-            channel,
-            stream_id: StreamId(config.replay_stream_id),
-            step: LoadStep::Connect,
+    pub(crate) fn new(recording_id: i64) -> Self {
+        Self {
+            playback: Playback::of_snapshot(recording_id),
             progress: LoadProgress::default(),
             assembler: ImageAssembler::new(),
-            limit: ProgressLimit::new(config.archive_timeout),
-        })
+        }
     }
 
-    /// One pass; `None` once the service has received the whole snapshot.
+    /// One pass; `None` once the service has received the whole snapshot. `errors` gets the cause
+    /// of each interruption.
     pub(crate) fn poll(
         &mut self,
-        handle: &Handle,
+        (config, handle): (&Config, &Handle),
         host: &mut Host,
+        errors: &mut Vec<String>,
         now: Now,
     ) -> Result<Option<Work>, String> {
-        let (archive, work) = self.archive.poll(now)?;
-        let Some(archive) = archive else { return Ok(Some(work)) };
-        let mut done = 1;
-        let next = match &mut self.step {
-            LoadStep::Connect => Some(LoadStep::FindEnd(archive.stop_position(self.recording_id))),
-            LoadStep::FindEnd(request) => match transpose_answer(archive.take(*request))? {
-                None => None,
-                Some(None) => {
-                    return Err(format!("recording {} has not stopped yet", self.recording_id));
-                }
-                Some(Some(end)) => {
-                    // The recording is stopped, so `Follow` replays it up to `end`.
-                    let parameters =
-                        ReplayParameters { length: ReplayLength::Follow, ..Default::default() };
-                    let channel = self.channel.to_string();
-                    let (id, stream_id) = (self.recording_id, self.stream_id);
-                    let request = archive.replay(id, &channel, stream_id, &parameters);
-                    Some(LoadStep::Replay { request, end })
-                }
-            },
-            LoadStep::Replay { request, end } => {
-                transpose_answer(archive.take(*request))?.map(|replay| {
-                    let channel = self.channel.clone().with(key::SESSION_ID, replay.session_id().0);
-                    let pending = handle.add_subscription(&channel.to_string(), self.stream_id);
-                    LoadStep::Subscribe { pending, end: *end }
+        let mut failure = None;
+        let work = self.playback.poll((config, handle), errors, now, |image| {
+            image.controlled_poll(FRAGMENT_LIMIT, |fragment| {
+                self.assembler.on_fragment_controlled(fragment, |message| {
+                    match container_part::read(host, self.progress, message.payload()) {
+                        Ok(next) => self.progress = next,
+                        Err(error) => failure = Some(error),
+                    }
+                    if failure.is_some() { Action::Break } else { Action::Continue }
                 })
-            }
-            LoadStep::Subscribe { pending, end } => {
-                let subscription = pending.poll().map_err(|error| error.to_string())?;
-                subscription.map(|subscription| LoadStep::Read { subscription, end: *end })
-            }
-            LoadStep::Read { subscription, end } => {
-                let read_result =
-                    read_replay(subscription, &mut self.assembler, &mut self.progress, host)?;
-                if read_result.position.is_some_and(|position| position >= *end) {
-                    archive.close();
-                    return self.finish(host);
-                }
-                done = read_result.fragments;
-                None
-            }
-        };
-        if let Some(next) = next {
-            self.step = next;
-        } else if !matches!(self.step, LoadStep::Read { .. }) {
-            // Still waits for an answer of the archive or the driver.
-            done = 0;
-        }
-        let Some(deadline) = self.limit.on_pass(done > 0, now) else {
-            return Err(format!("no progress in the replay of recording {}", self.recording_id));
-        };
-        Ok(Some(work.and(Work::done(done)).due(deadline)))
+            });
+        });
+        let work = failure.map_or(work, Err)?;
+        if self.playback.is_complete() { self.finish(host) } else { Ok(Some(work)) }
     }
 
     /// Called when the whole recording was read. Fails if the container's part of the snapshot has
@@ -206,63 +137,13 @@ impl SnapshotLoad {
     }
 }
 
-/// Result of [`read_replay`].
-struct ReadResult {
-    fragments: usize,
-    /// Position up to which the replay was read; `None` until its image exists.
-    position: Option<Position>,
-}
-
-fn read_replay(
-    subscription: &mut Subscription,
-    assembler: &mut ImageAssembler,
-    progress: &mut LoadProgress,
-    host: &mut Host,
-) -> Result<ReadResult, String> {
-    subscription.update();
-    let Some(image) = subscription.images_mut().next() else {
-        return Ok(ReadResult { fragments: 0, position: None });
-    };
-    let mut failure = None;
-    let fragments = image.controlled_poll(FRAGMENT_LIMIT, |fragment| {
-        assembler.on_fragment_controlled(fragment, |message| {
-            match container_part::read(host, *progress, message.payload()) {
-                Ok(next) => {
-                    *progress = next;
-                    Action::Continue
-                }
-                Err(error) => {
-                    failure = Some(error);
-                    Action::Break
-                }
-            }
-        })
-    });
-    let position = Some(image.position());
-    failure.map_or(Ok(ReadResult { fragments, position }), Err)
-}
-
 /// A snapshot that is being recorded.
 pub(crate) struct SnapshotRecording {
-    /// If connecting fails at once, [`SnapshotRecording::poll`] returns the error.
-    archive: Result<Archive, String>,
-    publication: Pending<ExclusivePublication>,
-    channel: String,
-    stream_id: StreamId,
-    step: RecordingStep,
+    archive: Archive,
+    start: RecordingStart,
     /// `None` until recording has begun.
-    recording_id: Option<i64>,
+    writing: Option<(Box<Writing>, RecordingPosition)>,
     limit: ProgressLimit,
-    cluster_id: i32,
-    /// Limit of the recording in bytes per second; 0 means no limit.
-    rate: i64,
-}
-
-enum RecordingStep {
-    Open,
-    Record { publication: ExclusivePublication },
-    FindCounter { publication: ExclusivePublication, request: Request<i64>, search_at: Nanos },
-    Write { writing: Box<Writing>, recorded: RecordingPosition },
 }
 
 struct Writing {
@@ -279,19 +160,23 @@ struct Writing {
 }
 
 impl SnapshotRecording {
-    pub(crate) fn new(config: &Config, handle: &Handle, rate: i64, now: Now) -> Self {
-        let stream_id = StreamId(config.snapshot_stream_id);
-        Self {
-            archive: Archive::connect(config, handle, now),
-            publication: handle.add_exclusive_publication(&config.snapshot_channel, stream_id),
-            channel: config.snapshot_channel.clone(),
-            stream_id,
-            step: RecordingStep::Open,
-            recording_id: None,
-            cluster_id: config.cluster_id,
-            rate,
+    /// `rate` limits the recording, in bytes per second; 0 means no limit.
+    pub(crate) fn new(
+        config: &Config,
+        handle: &Handle,
+        rate: i64,
+        now: Now,
+    ) -> Result<Self, String> {
+        let (channel, stream_id) = (&config.snapshot_channel, StreamId(config.snapshot_stream_id));
+        let uri = ChannelUri::parse(channel).map_err(|error| format!("{channel}: {error}"))?;
+        let uri = uri.with(SNAPSHOT_OF_KEY, config.cluster_id);
+        let uri = if rate > 0 { uri.with(RECORD_RATE_KEY, rate) } else { uri };
+        Ok(Self {
+            archive: Archive::connect(config, handle, now)?,
+            start: RecordingStart::new(handle.add_exclusive_publication(channel, stream_id), uri),
+            writing: None,
             limit: ProgressLimit::new(config.archive_timeout),
-        }
+        })
     }
 
     /// One pass. The inner result is `Ok` with the id of the recording once the whole snapshot is
@@ -302,88 +187,34 @@ impl SnapshotRecording {
         host: &mut Host,
         now: Now,
     ) -> Result<Result<i64, Work>, String> {
-        let archive = self.archive.as_mut().map_err(|error| error.clone())?;
-        let (archive, work) = archive.poll(now)?;
+        let (archive, work) = self.archive.poll(now)?;
         let Some(archive) = archive else { return Ok(Err(work)) };
         while let Some(signal) = archive.next_signal() {
-            if signal.signal == RecordingSignal::Start {
-                self.recording_id = Some(signal.recording_id);
-            }
+            self.start.on_signal(&signal);
         }
-        let (step, done) = match std::mem::replace(&mut self.step, RecordingStep::Open) {
-            RecordingStep::Open => {
-                match self.publication.poll().map_err(|error| error.to_string())? {
-                    None => (RecordingStep::Open, 0),
-                    Some(publication) => (RecordingStep::Record { publication }, 1),
-                }
+        let done = if let Some((writing, recorded)) = &mut self.writing {
+            let done = writing.step(host, now)?;
+            let position = recorded
+                .get(handle)
+                .ok_or("the recording ended early: the disk may be full or failing")?;
+            if writing.is_complete
+                && writing.is_sent()
+                && position >= writing.publication.position()
+            {
+                archive.close();
+                return Ok(Ok(recorded.recording_id()));
             }
-            RecordingStep::Record { publication } => {
-                let session_id = publication.session_id().0;
-                let channel =
-                    recorded_channel(&self.channel, session_id, self.cluster_id, self.rate)?;
-                let location = SourceLocation::Local;
-                // With `true`, recording stops when the publication ends.
-                let request = archive.start_recording(&channel, self.stream_id, location, true);
-                (RecordingStep::FindCounter { publication, request, search_at: now.mono }, 1)
-            }
-            RecordingStep::FindCounter { publication, request, search_at: at } => {
-                // The answer only matters if it is an error: the archive may answer before
-                // recording has begun. The counter of the recorded position shows that recording
-                // has begun.
-                transpose_answer(archive.take(request))?;
-                let session_id = publication.session_id();
-                let recording_position = (now.mono >= at)
-                    .then(|| RecordingPosition::of_session(handle, session_id, None));
-                match recording_position.flatten() {
-                    None => {
-                        let at = if now.mono >= at { next_search_time(now) } else { at };
-                        (RecordingStep::FindCounter { publication, request, search_at: at }, 0)
-                    }
-                    Some(recorded) => {
-                        self.recording_id = Some(recorded.recording_id());
-                        let writing = Writing::new(publication, host);
-                        (RecordingStep::Write { writing, recorded }, 1)
-                    }
-                }
-            }
-            RecordingStep::Write { mut writing, recorded } => {
-                let result = writing.step(host, now);
-                let position = recorded
-                    .get(handle)
-                    .ok_or("the recording ended early: the disk may be full or failing");
-                let is_recorded = position.is_ok_and(|it| it >= writing.publication.position());
-                if writing.is_complete && writing.is_sent() && is_recorded {
-                    archive.close();
-                    return Ok(Ok(recorded.recording_id()));
-                }
-                // Stores the step before an error is returned, because `abort` then needs the step.
-                self.step = RecordingStep::Write { writing, recorded };
-                let (done, _) = (result?, position?);
-                return self.check_progress(work, done, now);
-            }
+            done
+        } else {
+            let request = self.start.id();
+            let stream = self.start.poll::<Cause>(archive, now).map_err(|it| it.to_string())?;
+            self.writing = stream.map(|(stream, recorded)| (Writing::new(stream, host), recorded));
+            usize::from(self.start.id() != request)
         };
-        self.step = step;
-        self.check_progress(work, done, now)
-    }
-
-    /// The result of a pass that has not completed the snapshot. An error if there was no progress
-    /// for too long.
-    fn check_progress(
-        &mut self,
-        work: Work,
-        done: usize,
-        now: Now,
-    ) -> Result<Result<i64, Work>, String> {
         let Some(deadline) = self.limit.on_pass(done > 0, now) else {
             return Err("timed out waiting for the archive to record the snapshot".to_string());
         };
-        let due = match &self.step {
-            RecordingStep::FindCounter { search_at, .. } => deadline.min(*search_at),
-            RecordingStep::Open | RecordingStep::Record { .. } | RecordingStep::Write { .. } => {
-                deadline
-            }
-        };
-        Ok(Err(work.and(Work::done(done)).due(due)))
+        Ok(Err(work.and(Work::done(done)).due(deadline).due(self.start.due())))
     }
 }
 
@@ -458,11 +289,12 @@ impl SnapshotRecording {
     /// one. The service may need this message to know where to continue. The returned
     /// `RecordingDeletion` deletes the recording, if there is one.
     pub(crate) fn abort(self, now: Now) -> (PendingSnapshot, Option<RecordingDeletion>) {
-        let pending = match self.step {
-            RecordingStep::Write { writing, .. } if writing.has_begun => writing.pending,
+        let pending = match self.writing {
+            Some((writing, _)) if writing.has_begun => writing.pending,
             _ => PendingSnapshot::default(),
         };
-        let (Ok(Archive::Open(mut archive)), Some(id)) = (self.archive, self.recording_id) else {
+        let (Archive::Open(mut archive), Some(id)) = (self.archive, self.start.recording_id())
+        else {
             return (pending, None);
         };
         let deletion = Deletion::begin(&mut archive, id, DELETION_TIMEOUT, now);
@@ -493,18 +325,4 @@ impl RecordingDeletion {
         }
         Ok(Some(work.due(deletion.due())))
     }
-}
-
-/// The snapshot's channel with the publication's session id, so that only this session is recorded.
-/// Also adds a parameter with the cluster's id and, if `rate` is positive, one that limits the rate
-/// of the recording.
-fn recorded_channel(
-    channel: &str,
-    session_id: i32,
-    cluster_id: i32,
-    rate: i64,
-) -> Result<String, String> {
-    let uri = ChannelUri::parse(channel).map_err(|error| format!("{channel}: {error}"))?;
-    let uri = uri.with(key::SESSION_ID, session_id).with(SNAPSHOT_OF_KEY, cluster_id);
-    Ok(if rate > 0 { uri.with(RECORD_RATE_KEY, rate) } else { uri }.to_string())
 }

@@ -4,7 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod container_part;
 pub(crate) mod files;
 pub(crate) mod pieces;
-mod progress_limit;
+pub(crate) mod progress_limit;
 mod records;
 mod sections;
 pub(crate) mod task;

@@ -101,9 +101,7 @@ impl SnapshotTask {
                     let finishing = Finishing::new(PendingSnapshot::default(), now);
                     Stage::Finishing(finishing, AfterFinishing::Record)
                 }
-                Ok(true) => Stage::Recording(Box::new(SnapshotRecording::new(
-                    config, handle, self.rate, now,
-                ))),
+                Ok(true) => return self.record(config, handle, now),
                 Ok(false) if now.mono < self.started + config.archive_timeout => {
                     self.stage = Stage::AwaitingFeed;
                     return Progress::Running(Work::NONE);
@@ -116,9 +114,9 @@ impl SnapshotTask {
             Stage::Finishing(mut finishing, next_step) => {
                 match (finishing.step(host, now), next_step) {
                     (Ok(Step::More), next_step) => Stage::Finishing(finishing, next_step),
-                    (Ok(Step::Done), AfterFinishing::Record) => Stage::Recording(Box::new(
-                        SnapshotRecording::new(config, handle, self.rate, now),
-                    )),
+                    (Ok(Step::Done), AfterFinishing::Record) => {
+                        return self.record(config, handle, now);
+                    }
                     (Err(cause), AfterFinishing::Record) => return Progress::Failed(cause),
                     // The first failure is reported, even if this stage has failed as well.
                     (_, AfterFinishing::Fail(cause, None)) => return Progress::Failed(cause),
@@ -151,6 +149,14 @@ impl SnapshotTask {
             },
             Stage::Ended => return Progress::Failed("the snapshot has already ended".to_string()),
         };
+        Progress::Running(Work::done(1))
+    }
+
+    fn record(&mut self, config: &Config, handle: &Handle, now: Now) -> Progress {
+        match SnapshotRecording::new(config, handle, self.rate, now) {
+            Ok(recording) => self.stage = Stage::Recording(Box::new(recording)),
+            Err(cause) => return Progress::Failed(cause),
+        }
         Progress::Running(Work::done(1))
     }
 }

@@ -10,6 +10,8 @@
 //! The copy has only committed entries, so the services may execute all of it. The standby's
 //! archive replays the copy. Copying pauses in each election, for example, and every pause ends the
 //! replay. The next replay begins where the previous one ended.
+//!
+//! If the snapshot is damaged while the services load it, `Restarting` leads back to `Waiting`.
 
 use archive_client::{ArchiveClient, Recording, ReplayParameters, ReplaySession, Request};
 use client::{Counter, Handle, Pending, Publication, Subscription};
@@ -19,17 +21,20 @@ use wire::cluster::Role;
 use wire::cluster::feed::FeedSources;
 use wire::cluster::files::FileRequest;
 use wire::cluster::service::JoinLog;
+use wire::cluster::snapshot_join::JoinPhase;
 use wire::message::Message;
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use super::damage::Damage;
 use crate::features::queries::feed_sources;
+use crate::features::snapshot_join::Progress;
 use crate::files::recording_log::RecordingLog;
 use crate::member::counters::{self, COMMIT_POSITION_TYPE, RECOVERY_TYPE};
 use crate::members::ClusterMember;
 use crate::options::config::ChannelsConfig;
 use crate::transport::services::codec::{self, FromService};
+use crate::transport::services::containers::Containers;
 
 /// How often to check whether the copy of the log has grown, while nothing is replayed.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(50);
@@ -39,6 +44,8 @@ const FRAGMENT_LIMIT: usize = 256;
 const BLOCK_LENGTH_MAX: usize = 1 << 20;
 /// A replay whose image has not appeared after this time is requested again.
 const IMAGE_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// How long the services may take to end before they start again.
+const RESTART_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// The member id that the services of a standby see.
 const NO_MEMBER: i32 = -1;
 
@@ -70,6 +77,8 @@ pub(super) enum FeedError {
          give the standby the same services as the members"
     )]
     NoSnapshot { start: i64, services: usize },
+    #[error("the snapshot is damaged, and a service does not end: restart the standby")]
+    ServiceStillRunning,
 }
 
 /// A resource that the driver is creating, or has created.
@@ -95,8 +104,9 @@ pub(super) struct ServiceFeed {
     options: FeedOptions,
     to_services: Resource<Publication>,
     from_services: Resource<Subscription>,
-    /// The services read the log up to the value of this counter, which is `position`.
-    commit_position: Resource<Counter>,
+    /// The services read the log up to the value of this counter, which is `position`. They end
+    /// when it is gone.
+    commit_position: Option<Resource<Counter>>,
     /// The recording that the services read; `None` until they start.
     log: Option<RecordingId>,
     position: Position,
@@ -114,8 +124,10 @@ enum State {
     /// The services have not started. Once they are allowed to start, this variant holds the
     /// request for the descriptor of the log's recording.
     Waiting(Option<Request<Option<Recording>>>),
-    /// The services load the snapshot that the key of this counter names.
-    Starting(Resource<Counter>),
+    /// The services load these recordings, which the key of the counter names.
+    Starting(Resource<Counter>, Vec<RecordingId>),
+    /// Shows the containers that they have to start again, and waits for them until the deadline.
+    Restarting(Box<Progress>, Containers, Nanos),
     /// Waits until the given time. Then asks the archive whether the copy of the log has grown, and
     /// waits for the answer.
     Idle(Nanos, Option<Request<Position>>),
@@ -139,13 +151,11 @@ impl ServiceFeed {
     pub(super) fn new(options: FeedOptions, handle: &Handle) -> Self {
         let FeedOptions { cluster_id, channels, .. } = &options;
         let control = &channels.control_channel;
-        let label = format!("Cluster commit-pos: - clusterId={cluster_id}");
-        let counter = handle.add_counter(COMMIT_POSITION_TYPE, &cluster_id.to_le_bytes(), &label);
         let (to, from) = (channels.service_stream_id, channels.consensus_module_stream_id);
         Self {
             to_services: Resource::new(handle.add_publication(control, StreamId(to))),
             from_services: Resource::new(handle.add_subscription(control, StreamId(from))),
-            commit_position: Resource::new(counter),
+            commit_position: Some(add_commit_position(handle, *cluster_id)),
             log: None,
             position: Position(0),
             missing_acks: 0,
@@ -159,7 +169,7 @@ impl ServiceFeed {
     /// Whether the services are loading a snapshot. It must not be deleted meanwhile, even if a
     /// newer one has been copied.
     pub(super) const fn is_loading(&self) -> bool {
-        matches!(self.state, State::Starting(_))
+        matches!(self.state, State::Starting(..))
     }
 
     /// The position from which the services need the log; `None` before they start.
@@ -203,10 +213,13 @@ impl ServiceFeed {
         let next = match &mut self.state {
             State::Waiting(_) if !may_start => None,
             State::Waiting(_) => self.start(archive, handle, (recording_log, damage))?,
-            State::Starting(counter) => {
+            State::Starting(..) if self.missing_acks == 0 => Some(State::Idle(now.mono, None)),
+            State::Starting(counter, recordings) => {
                 counter.poll()?;
-                (self.missing_acks == 0).then_some(State::Idle(now.mono, None))
+                let is_damaged = recordings.iter().any(|&id| damage.has_hole(id));
+                is_damaged.then(|| self.begin_restart(handle, now)).flatten()
             }
+            State::Restarting(..) => self.restart(handle, now)?,
             State::Idle(..) => self.request_replay(archive, now),
             State::Requesting(request) => match archive.take(*request) {
                 None => None,
@@ -220,7 +233,9 @@ impl ServiceFeed {
         if let Some(next) = next {
             self.state = next;
         }
-        if let Some(counter) = self.commit_position.poll()? {
+        if let Some(resource) = &mut self.commit_position
+            && let Some(counter) = resource.poll()?
+        {
             counter.set(self.position.0);
         }
         Ok(done)
@@ -274,7 +289,36 @@ impl ServiceFeed {
         }
         (self.log, self.position, self.missing_acks) = (Some(log), position, services);
         let (key, label) = counters::recovery(set.as_ref(), self.options.cluster_id);
-        Ok(Some(State::Starting(Resource::new(handle.add_counter(RECOVERY_TYPE, &key, &label)))))
+        let counter = Resource::new(handle.add_counter(RECOVERY_TYPE, &key, &label));
+        Ok(Some(State::Starting(counter, set.map(|set| set.services).unwrap_or_default())))
+    }
+
+    /// A damaged snapshot is copied into new recordings, so a service cannot continue its load.
+    fn begin_restart(&self, handle: &Handle, now: Now) -> Option<State> {
+        let containers = Containers::find(handle, self.options.cluster_id);
+        containers.has_errors.then(|| {
+            let mut progress = Box::new(Progress::new(self.options.cluster_id));
+            progress.phase = JoinPhase::Restarting;
+            State::Restarting(progress, containers, now.mono + RESTART_TIMEOUT)
+        })
+    }
+
+    fn restart(&mut self, handle: &Handle, now: Now) -> Result<Option<State>, FeedError> {
+        let State::Restarting(progress, containers, deadline) = &mut self.state else {
+            return Ok(None);
+        };
+        progress.publish(handle);
+        self.commit_position.take_if(|_| progress.are_counters_ready());
+        self.log = None;
+        if !containers.have_ended(handle) {
+            return if now.mono < *deadline {
+                Ok(None)
+            } else {
+                Err(FeedError::ServiceStillRunning)
+            };
+        }
+        self.commit_position = Some(add_commit_position(handle, self.options.cluster_id));
+        Ok(Some(State::Waiting(None)))
     }
 
     fn request_replay(&mut self, archive: &mut ArchiveClient, now: Now) -> Option<State> {
@@ -357,4 +401,9 @@ impl ServiceFeed {
         self.position = image.position();
         Ok((image.is_end_of_stream() || image.is_closed()).then_some(ended))
     }
+}
+
+fn add_commit_position(handle: &Handle, cluster_id: i32) -> Resource<Counter> {
+    let label = format!("Cluster commit-pos: - clusterId={cluster_id}");
+    Resource::new(handle.add_counter(COMMIT_POSITION_TYPE, &cluster_id.to_le_bytes(), &label))
 }

@@ -17,7 +17,7 @@ pub(crate) mod launch;
 mod module;
 
 use client::Handle;
-use consensus::{Consensus, ElectionState, IdentityState, MemberId, ModuleState};
+use consensus::{Consensus, ElectionState, IdentityState, MemberId, ModuleState, RecordingId};
 use runtime::event_log::EventLog;
 use runtime::{Halt, Nanos, Now};
 use wire::position::Position;
@@ -75,6 +75,10 @@ pub(crate) struct Facts {
     pub(crate) is_joining: bool,
     /// The position that a snapshot of another member must reach to get this one past a hole.
     pub(crate) wanted_snapshot: Option<Position>,
+    /// The recordings that the services load; empty once all have started.
+    pub(crate) loading: Vec<RecordingId>,
+    /// Whether a service waits in vain for the repair of one of these.
+    pub(crate) is_load_hopeless: bool,
     /// While this member joins from a snapshot: the status to send in place of the usual one.
     pub(crate) joiner_status: Option<Status>,
     /// The message with which the member ends if its archive or storage is lost.

@@ -75,7 +75,10 @@ impl Module {
             work = done.due(self.mark_file.beat(now)).due(now.mono + ACTIVE_TICK_INTERVAL);
             durations.measure(member, now);
             self.recovery.as_mut().map(Resource::poll).transpose().map_err(failed)?;
-            self.recovery.take_if(|_| member.core.status().module_state() != ModuleState::Init);
+            if member.core.status().module_state() != ModuleState::Init {
+                self.recovery = None;
+                member.facts.loading.clear();
+            }
         }
         if work.done > 0 || !member.is_steady() {
             timer.on_rare_event(now);

@@ -1,22 +1,23 @@
 //! Records the snapshot of the consensus module, and loads it from its recording.
 
+use std::collections::VecDeque;
+
+use archive_client::local::{RecordingStart, ReplayStart};
 use archive_client::{
-    ArchiveClient, ArchiveError, ArchiveErrorCode, RecordingSignalEvent, ReplayLength,
-    ReplayParameters, ReplaySession, Request, RequestError, SourceLocation,
+    ArchiveClient, ArchiveError, ArchiveErrorCode, RecordingPosition, RecordingSignalEvent,
+    ReplayLength, ReplayParameters, Request, RequestError,
 };
 use client::{
-    Action, CorrelationId, ExclusivePublication, Handle, ImageAssembler, OfferError, Pending,
-    Subscription,
+    Action, CorrelationId, ExclusivePublication, Handle, ImageAssembler, OfferError, Subscription,
 };
 use consensus::{RecordingId, SnapshotItem};
 use runtime::{Nanos, Now};
 use wire::cluster::retention::SNAPSHOT_OF_KEY;
 use wire::position::{Position, StreamId};
-use wire::uri::{ChannelUri, key};
+use wire::uri::ChannelUri;
 
 use crate::log::archive::LogFault;
 use crate::log::archive::environment::{Deadline, Environment, take_response};
-use crate::log::archive::recording::{PendingRecording, StartedRecording};
 use crate::options::config::{Config, Settings};
 use crate::snapshots::module_state::{LoadError, Loader, Provenance};
 
@@ -25,65 +26,45 @@ const FRAGMENT_LIMIT: usize = 50;
 
 /// A snapshot that is being recorded.
 pub(crate) struct SnapshotRecording {
-    messages: std::vec::IntoIter<Vec<u8>>,
-    /// The message that the publication has not accepted yet.
-    next: Option<Vec<u8>>,
-    stream_id: StreamId,
-    channel: ChannelUri,
-    state: RecordingState,
+    /// The messages that the publication has not accepted yet.
+    messages: VecDeque<Vec<u8>>,
+    start: RecordingStart,
+    stream: Option<(ExclusivePublication, RecordingPosition)>,
+    recorded: Position,
     /// Set again whenever the recording grows.
     deadline: Deadline,
-}
-
-enum RecordingState {
-    Opening(Pending<ExclusivePublication>),
-    Starting(ExclusivePublication, Box<PendingRecording>),
-    /// The archive has recorded the snapshot up to the `Position`.
-    Writing(ExclusivePublication, Box<StartedRecording>, Position),
-    /// Only while `poll` replaces the state.
-    Ended,
 }
 
 impl SnapshotRecording {
     /// Begins to record `messages`, in this order.
     pub(crate) fn begin(environment: &Environment, messages: Vec<Vec<u8>>, now: Now) -> Self {
-        let channel = environment.settings.snapshot.clone();
-        let stream_id = StreamId(environment.channels.snapshot_stream_id);
-        let pending = environment.handle.add_exclusive_publication(&channel.to_string(), stream_id);
+        let Environment { handle, settings, channels, .. } = environment;
+        let (channel, stream_id) =
+            (settings.snapshot.clone(), StreamId(channels.snapshot_stream_id));
+        let pending = handle.add_exclusive_publication(&channel.to_string(), stream_id);
+        let start =
+            RecordingStart::new(pending, channel.with(SNAPSHOT_OF_KEY, settings.cluster_id));
         let deadline = Deadline::new(now, RECORDING_STALLED);
-        let state = RecordingState::Opening(pending);
-        Self { messages: messages.into_iter(), next: None, stream_id, channel, state, deadline }
+        Self { messages: messages.into(), start, stream: None, recorded: Position(0), deadline }
     }
 
     pub(crate) fn due(&self) -> Nanos {
-        let deadline = self.deadline.at();
-        match &self.state {
-            RecordingState::Starting(_, start) => start.due().min(deadline),
-            RecordingState::Opening(_) | RecordingState::Writing(..) | RecordingState::Ended => {
-                deadline
-            }
-        }
+        self.start.due().min(self.deadline.at())
     }
 
     pub(crate) fn on_signal(&mut self, signal: &RecordingSignalEvent) {
-        if let RecordingState::Starting(_, start) = &mut self.state {
-            start.on_signal(signal);
-        }
+        self.start.on_signal(signal);
     }
 
     /// Whether a failure with this id belongs to the start of this recording. If the recording
     /// fails later, `poll` notices that the position counter of the recording is gone.
     pub(crate) fn has_correlation_id(&self, id: CorrelationId) -> bool {
-        matches!(&self.state, RecordingState::Starting(_, start) if start.id() == id)
+        self.start.id() == Some(id)
     }
 
     /// The id of the recording, once it has begun.
     pub(crate) fn recording_id(&self) -> Option<RecordingId> {
-        match &self.state {
-            RecordingState::Opening(_) | RecordingState::Ended => None,
-            RecordingState::Starting(_, start) => start.recording_id(),
-            RecordingState::Writing(_, started, _) => Some(started.recording_id),
-        }
+        self.start.recording_id().map(RecordingId)
     }
 
     /// Returns the id of the recording once it has the complete snapshot.
@@ -93,69 +74,24 @@ impl SnapshotRecording {
         now: Now,
     ) -> Result<Option<RecordingId>, LogFault> {
         self.deadline.check(now)?;
-        let Environment { archive, handle, settings, .. } = environment;
-        let next = match &mut self.state {
-            RecordingState::Opening(pending) => match pending.poll()? {
-                None => return Ok(None),
-                Some(publication) => {
-                    let session_id = publication.session_id().0;
-                    let channel = self.channel.clone().with(key::SESSION_ID, session_id);
-                    let channel = channel.with(SNAPSHOT_OF_KEY, settings.cluster_id);
-                    let (text, location) = (channel.to_string(), SourceLocation::Local);
-                    // `true`: the parameter `auto_stop` is on, so the archive's subscription ends
-                    // with the recording.
-                    let request = archive.start_recording(&text, self.stream_id, location, true);
-                    RecordingState::Starting(
-                        publication,
-                        Box::new(PendingRecording::new(request, now)),
-                    )
-                }
-            },
-            RecordingState::Starting(_, start) => {
-                let Some(started) = start.poll(archive, handle, now)? else { return Ok(None) };
-                let RecordingState::Starting(publication, _) =
-                    std::mem::replace(&mut self.state, RecordingState::Ended)
-                else {
-                    return Ok(None);
-                };
-                RecordingState::Writing(publication, Box::new(started), Position(0))
-            }
-            RecordingState::Writing(publication, started, last_recorded) => {
-                let is_sent = write(publication, &mut self.messages, &mut self.next)?;
-                let recorded = started.counter.get(handle).ok_or(LogFault::Cut)?;
-                if is_sent && recorded >= publication.position() {
-                    return Ok(Some(started.recording_id));
-                }
-                if recorded > *last_recorded {
-                    *last_recorded = recorded;
-                    self.deadline = Deadline::new(now, RECORDING_STALLED);
-                }
-                return Ok(None);
-            }
-            RecordingState::Ended => return Err(LogFault::Ended),
+        let Some((publication, counter)) = &mut self.stream else {
+            self.stream = self.start.poll::<LogFault>(&mut environment.archive, now)?;
+            return Ok(None);
         };
-        self.state = next;
-        Ok(None)
-    }
-}
-
-/// Offers the remaining messages. Returns true once all are sent.
-fn write(
-    publication: &mut ExclusivePublication,
-    messages: &mut std::vec::IntoIter<Vec<u8>>,
-    next: &mut Option<Vec<u8>>,
-) -> Result<bool, OfferError> {
-    while let Some(message) = next.take().or_else(|| messages.next()) {
-        match publication.offer(&message) {
-            Ok(_) => {}
-            Err(OfferError::AdminAction | OfferError::BackPressured) => {
-                *next = Some(message);
-                return Ok(false);
+        while let Some(message) = self.messages.front() {
+            match publication.offer(message) {
+                Ok(_) => _ = self.messages.pop_front(),
+                Err(OfferError::AdminAction | OfferError::BackPressured) => break,
+                Err(error) => return Err(error.into()),
             }
-            Err(error) => return Err(error),
         }
+        let recorded = counter.get(&environment.handle).ok_or(LogFault::Cut)?;
+        if recorded > self.recorded {
+            (self.recorded, self.deadline) = (recorded, Deadline::new(now, RECORDING_STALLED));
+        }
+        let is_complete = self.messages.is_empty() && recorded >= publication.position();
+        Ok(self.recording_id().filter(|_| is_complete))
     }
-    Ok(true)
 }
 
 /// Why a snapshot cannot be loaded. The member must not start from it.
@@ -213,7 +149,7 @@ impl SnapshotLoadError {
 }
 
 /// Loads the module's own snapshot when a member starts. Also checks the snapshots of services,
-/// before the services load them: a service fails if its snapshot is corrupt.
+/// before the services load them.
 pub struct SnapshotLoad {
     recording_id: RecordingId,
     handle: Handle,
@@ -235,8 +171,7 @@ pub struct SnapshotLoad {
 /// The `Position` in a variant is the end of the recording.
 enum LoadState {
     FindEnd(Request<Option<Position>>),
-    Requested(Request<ReplaySession>, Position),
-    Subscribing(Pending<Subscription>, Position),
+    Opening(ReplayStart, Position),
     Reading(Subscription, Position),
     Done,
 }
@@ -372,20 +307,14 @@ impl SnapshotLoad {
                     // The recording has stopped, so `Follow` replays it up to its end.
                     let parameters =
                         ReplayParameters { length: ReplayLength::Follow, ..Default::default() };
-                    let (text, stream_id) = (self.channel.to_string(), self.stream_id);
-                    let id = self.recording_id.0;
-                    let request = archive.replay(id, &text, stream_id, &parameters);
-                    self.replay = Some(request.id());
-                    Some(LoadState::Requested(request, end))
+                    let stream = (self.channel.clone(), self.stream_id);
+                    let start = ReplayStart::new(archive, self.recording_id.0, stream, &parameters);
+                    self.replay = Some(start.id());
+                    Some(LoadState::Opening(start, end))
                 }
             },
-            LoadState::Requested(request, end) => take_response(archive, *request)?.map(|replay| {
-                let channel = self.channel.clone().with(key::SESSION_ID, replay.session_id().0);
-                let pending = self.handle.add_subscription(&channel.to_string(), self.stream_id);
-                LoadState::Subscribing(pending, *end)
-            }),
-            LoadState::Subscribing(pending, end) => {
-                let subscription = pending.poll().map_err(LogFault::from)?;
+            LoadState::Opening(start, end) => {
+                let subscription = start.poll::<LogFault>(archive, &self.handle)?;
                 subscription.map(|subscription| LoadState::Reading(subscription, *end))
             }
             LoadState::Reading(..) | LoadState::Done => None,

@@ -2,6 +2,7 @@
 //! one subscription for messages of services and tools.
 
 pub mod codec;
+pub(crate) mod containers;
 pub(crate) mod files;
 
 use std::collections::VecDeque;

@@ -11,6 +11,7 @@ use wire::position::Position;
 
 use super::{COUNTERS, Parts, Repair};
 use crate::features::{Feature, Member, Route, Rows};
+use crate::transport::services::containers::Containers;
 
 /// How long a member waits under a leader that answers no request for a piece.
 const SILENT_LEADER_TIMEOUT: Nanos = Nanos::from_secs(3);
@@ -39,6 +40,8 @@ pub(crate) struct RepairFeature {
     /// The end of a hole that another member cannot repair, and until when that counts.
     covered: (Position, Nanos),
     next_covered_hole: Nanos,
+    /// Since when a snapshot that the services load is known to be damaged.
+    load_damaged_at: Option<Nanos>,
 }
 
 impl Feature for RepairFeature {
@@ -67,6 +70,7 @@ impl Feature for RepairFeature {
             self.tell_holes(member, now);
         }
         self.watch_leader(member, now);
+        self.watch_load(member, now);
         self.announce_covered_hole(member, now);
         member.facts.wanted_snapshot = self.wanted_snapshot(member, now).filter(|_| is_electing);
         Ok(work)
@@ -82,6 +86,7 @@ impl RepairFeature {
             awaited: None,
             covered: (Position(0), Nanos(i64::MIN)),
             next_covered_hole: Nanos(i64::MIN),
+            load_damaged_at: None,
         }
     }
 
@@ -124,6 +129,16 @@ impl RepairFeature {
             self.holes = holes.collect();
             core.set_holes(now, &self.holes);
         }
+    }
+
+    /// A service waits at a hole of its snapshot. If no piece comes, the member has to start again,
+    /// because only a start chooses another snapshot.
+    fn watch_load(&mut self, Member { handle, settings, facts, .. }: &mut Member, now: Now) {
+        let is_damaged = self.repair.damaged().any(|id| facts.loading.contains(&id));
+        self.load_damaged_at = is_damaged.then(|| self.load_damaged_at.unwrap_or(now.mono));
+        facts.is_load_hopeless =
+            self.load_damaged_at.is_some_and(|at| now.mono >= self.repair.piece_deadline(at))
+                && Containers::find(handle, settings.cluster_id).has_errors;
     }
 
     /// Members of Aeron and of earlier versions give no pieces, but their log can be copied.

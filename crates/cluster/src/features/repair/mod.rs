@@ -45,6 +45,8 @@ wire::counters! {
 
 /// The value of `snapshot_position` in messages about the log.
 const OF_LOG: i64 = -1;
+/// How long a start waits for the next piece of a snapshot, before it uses another one.
+const PIECE_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// How often the repair is stepped while it waits for the archive or for another member.
 const BUSY_INTERVAL: Nanos = Nanos::from_millis(1);
 
@@ -129,8 +131,8 @@ impl Repair {
         self.survey.is_busy()
     }
 
-    /// When a piece was last written.
-    pub(crate) const fn last_progress(&self) -> Nanos {
-        self.asker.last_progress
+    /// When a start gives up a snapshot whose damage it has found at `since`.
+    pub(crate) fn piece_deadline(&self, since: Nanos) -> Nanos {
+        since.max(self.asker.last_progress) + PIECE_TIMEOUT
     }
 }

@@ -110,7 +110,7 @@ impl Join {
             .decide(storage_rules())
     }
 
-    /// Whether the module has to start again now, to install a snapshot.
+    /// Whether the module has to start again now, from another snapshot.
     pub(crate) fn is_restart_due(&self, member: &Member) -> bool {
         let progress = &self.progress;
         progress.phase == JoinPhase::Restarting
@@ -255,6 +255,9 @@ impl Feature for Join {
         let is_started = member.core.status().module_state() != ModuleState::Init;
         self.receive_from_services(member, now);
         self.advance_later(member, now);
+        if member.facts.is_load_hopeless && self.fetch.is_none() && self.later.is_none() {
+            self.progress.phase = JoinPhase::Restarting;
+        }
         let may_fetch =
             self.is_enabled && self.later.is_none() && self.progress.phase != JoinPhase::Restarting;
         if self.fetch.is_some() {

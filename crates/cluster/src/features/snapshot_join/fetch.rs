@@ -162,6 +162,14 @@ impl Fetch {
         }
     }
 
+    /// Deletes the copy on trial, without a verdict on the snapshot.
+    pub(super) fn fail_trial(&mut self, error: JoinError) {
+        self.step = match std::mem::replace(&mut self.step, Step::Begin) {
+            Step::Try(trial) => trial.copying.abort(FetchResult::Failed(error)),
+            step => step,
+        };
+    }
+
     pub(crate) fn on_leader_message(&mut self, message: &NewLeadershipTerm, now: Now) {
         if let Step::CollectTerms(collecting) = &mut self.step {
             collecting.1.on_answer(message, now);

@@ -18,6 +18,7 @@ use wire::message::Message;
 use wire::position::Position;
 
 use super::{Fetch, FetchResult, Guide, JoinContext, JoinError, LeaderSearch, Need};
+use crate::features::repair::reports;
 
 /// How long the member waits for another member that leads.
 const LEADER_TIMEOUT: Nanos = Nanos::from_secs(10);
@@ -90,6 +91,13 @@ impl LaterSnapshot {
         ids_in_use: impl FnOnce() -> Vec<i64>,
         now: Now,
     ) -> bool {
+        // No member repairs a copy that is not installed, so the snapshot is fetched again.
+        if let State::Fetching(fetch) = &mut self.state
+            && let Some(copy) = fetch.on_trial(self.service_id)
+            && reports(context.handle, None).any(|it| it.recording_id == copy.recording_id.0)
+        {
+            fetch.fail_trial(JoinError::Damaged(copy.recording_id.0));
+        }
         self.state = match &mut self.state {
             State::FindingLeader(search) => match search.poll(context, now) {
                 None => return false,

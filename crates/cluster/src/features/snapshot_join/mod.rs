@@ -108,6 +108,8 @@ pub(crate) enum JoinError {
     LeaderGone(MemberId),
     #[error("the copy of recording {0} does not have the length of the original")]
     Incomplete(i64),
+    #[error("the copy in recording {0} is damaged")]
+    Damaged(i64),
     #[error(transparent)]
     Copy(#[from] BackupError),
     #[error("cannot add a stream: {0}")]

@@ -100,11 +100,6 @@ impl PendingRecording {
         Self { request, is_answered: false, began: None, next_poll: now.mono, deadline }
     }
 
-    /// The id of the recording, once the archive has signalled that it began.
-    pub(crate) fn recording_id(&self) -> Option<RecordingId> {
-        self.began.map(|(id, _)| id)
-    }
-
     /// The id by which the archive's signals and errors name the recording.
     pub(crate) const fn id(&self) -> CorrelationId {
         self.request.id()

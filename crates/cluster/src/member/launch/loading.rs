@@ -3,8 +3,7 @@
 //! A snapshot set consists of the snapshots of the module and of all services at one position.
 //! Before services load their snapshots, the module checks that the archive has them. With the
 //! option `coracle.cluster.wal` (`guards` in the code), the module also reads them to detect
-//! corruption. Otherwise a service whose snapshot is corrupt would fail, and fail again after each
-//! restart.
+//! corruption. A service that has begun to load cannot always turn to another snapshot.
 //!
 //! A corrupt snapshot is repaired from the other members. If that takes long, or if a snapshot is
 //! missing, the member uses an older set, and replays more of the log.
@@ -21,9 +20,6 @@ use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage};
 use crate::files::directory::LogRecording;
 use crate::snapshots::module_state::Provenance;
 use crate::snapshots::recording::{SnapshotLoad, SnapshotLoadError};
-
-/// How long the start waits for the next piece of a snapshot, before it uses an older one.
-const PIECE_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// Checks the snapshots of a set, and loads the module's snapshot into the core.
 pub(super) struct Loading {
@@ -162,8 +158,7 @@ impl ConsensusModule {
                 return Err(error.into());
             }
             Some(FailedLoad::Corrupt(since)) => {
-                let deadline = since.max(resources.repair.last_progress()) + PIECE_TIMEOUT;
-                (is_corrupt && !is_alone && now.mono < deadline)
+                (is_corrupt && !is_alone && now.mono < resources.repair.piece_deadline(since))
                     .then_some(FailedLoad::Corrupt(since))
             }
             unchanged => unchanged,

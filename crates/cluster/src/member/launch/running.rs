@@ -80,6 +80,7 @@ impl ConsensusModule {
             clients,
             gauges,
         };
+        member.facts.loading.extend(snapshots.iter().flat_map(|set| &set.services));
         let (ports, archive, join) = (&self.ports, startup.archive, startup.progress);
         let start = Start { ports, archive, identity, join, repair, replacements, now };
         let stalls = StallTracker::new(self.config.limits.cycle_threshold);
