@@ -15,9 +15,12 @@
 //! "ack" is an acknowledgement to the module. After a snapshot it contains the recording id, or -1
 //! if the snapshot failed. If a log cannot be joined in time, the container still acknowledges the
 //! `JoinLog` command, and returns to the state `None`.
+//!
+//! Whenever the service has no log and is behind the module, the state is `Recovering`: the
+//! container replays the missing part from the archive, whatever has ended the stream.
 
 use client::Handle;
-use runtime::{Nanos, Now, Work};
+use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::Role;
 use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
 use wire::cluster::service::LOG_NOT_JOINED;
@@ -27,6 +30,7 @@ use crate::container::config::Config;
 use crate::container::counters::{CommitPosition, ContainerCounters};
 use crate::container::link::{LogToJoin, ModuleCommand, ModuleLink};
 use crate::container::log_reader::{IncompleteMessage, JoinProgress, Joining, LogReader};
+use crate::container::log_recovery::LogRecovery;
 use crate::container::mark::ServiceMark;
 use crate::container::query_link::QueryLink;
 use crate::feed::Feed;
@@ -41,6 +45,7 @@ const EARLIER_COMMANDS_MAX: usize = 64;
 /// The parts of a container that [`Active`] uses in one pass of the container's duty cycle.
 pub(crate) struct CycleContext<'a> {
     pub(crate) config: &'a Config,
+    pub(crate) ports: &'a Ports,
     pub(crate) handle: &'a Handle,
     pub(crate) host: &'a mut Host,
     pub(crate) link: &'a mut ModuleLink,
@@ -78,6 +83,8 @@ pub(crate) struct Active {
     incomplete: IncompleteMessage,
     /// The log to join once the current one has ended.
     next_join: Option<LogToJoin>,
+    /// As in the last command to join a log; `None` before the first one.
+    is_standby: Option<bool>,
     snapshot: Option<Box<SnapshotTask>>,
     /// Log position at which the container ends, and whether it acknowledges that to the module.
     termination: Option<(Position, bool)>,
@@ -103,6 +110,7 @@ enum LogState {
     None,
     Joining(Box<Joining>),
     Reading(Box<LogReader>),
+    Recovering(Box<LogRecovery>),
 }
 
 impl Active {
@@ -112,6 +120,7 @@ impl Active {
             log: LogState::None,
             incomplete: IncompleteMessage::default(),
             next_join: None,
+            is_standby: None,
             snapshot: None,
             termination: None,
             requested_ack: None,
@@ -172,7 +181,9 @@ impl Active {
         // is used if it is higher than that of the last event.
         let executed_position = match &self.log {
             LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
-            LogState::None | LogState::Joining(_) => cycle.host.event.position,
+            LogState::None | LogState::Joining(_) | LogState::Recovering(_) => {
+                cycle.host.event.position
+            }
         };
         queries.answer(
             cycle.host,
@@ -240,7 +251,7 @@ impl Active {
         }
         let work = match self.log {
             LogState::Reading(_) => self.step_log(cycle, now)?,
-            LogState::None | LogState::Joining(_) => Work::NONE,
+            LogState::None | LogState::Joining(_) | LogState::Recovering(_) => Work::NONE,
         };
         Ok(Some(
             work.and(do_background_work(cycle, now)?)
@@ -302,12 +313,43 @@ impl Active {
 
     fn step_log(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
         match std::mem::replace(&mut self.log, LogState::None) {
-            LogState::None => self.begin_join(cycle, now),
+            LogState::None => self.recover_or_join(None, cycle, now),
+            LogState::Recovering(recovery) => self.recover_or_join(Some(recovery), cycle, now),
             // The module has requested another log before this one was joined.
-            LogState::Joining(_) if self.next_join.is_some() => self.begin_join(cycle, now),
+            LogState::Joining(_) if self.next_join.is_some() => Ok(Work::done(1)),
             LogState::Joining(joining) => self.step_join(*joining, cycle, now),
             LogState::Reading(reader) => self.read_log(reader, cycle, now),
         }
+    }
+
+    /// The commit position tells what the service has missed even before the next command to join,
+    /// which the module may send only after a snapshot in that part.
+    fn recover_or_join(
+        &mut self,
+        recovery: Option<Box<LogRecovery>>,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<Work, StopReason> {
+        let commit = Position(self.commit.get());
+        let end = self.next_join.as_ref().map_or(commit, |join| join.position.min(commit));
+        let is_behind = self.is_standby.is_some() && cycle.host.event.position < end;
+        if !is_behind || runtime::point::is_bug_injected("revoked-log-unread") {
+            // The recovery stays until the next join, so that its replays keep their distance.
+            self.log = recovery.map_or(LogState::None, LogState::Recovering);
+            return self.begin_join(cycle, now);
+        }
+        let mut recovery = recovery.unwrap_or_else(|| Box::new(LogRecovery::new(now)));
+        let (work, is_snapshot_due) = match Feed::is_full(cycle) {
+            true => (Work::NONE.due(now.mono + CHANNEL_WAIT_MAX), false),
+            false => recovery.poll(end, &mut self.incomplete, cycle, now)?,
+        };
+        // A snapshot needs the stream of the archive's responses, so the recovery begins anew.
+        if is_snapshot_due && self.is_standby == Some(false) {
+            self.begin_snapshot(0, cycle, now)?;
+        } else {
+            self.log = LogState::Recovering(recovery);
+        }
+        Ok(work)
     }
 
     fn begin_join(&mut self, cycle: &CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
@@ -319,6 +361,7 @@ impl Active {
                 "cannot join the log at {join_position}: the service is at {service_position}"
             )));
         }
+        self.is_standby = Some(join.is_standby);
         let joining = Joining::new(join, cycle.config.service_id, cycle.handle, now)?;
         self.log = LogState::Joining(Box::new(joining));
         Ok(Work::done(1))
@@ -344,8 +387,7 @@ impl Active {
                 self.log = LogState::Reading(reader);
             }
             // The log has probably ended before it was joined. A module of Coracle then joins it
-            // anew. One of Aeron may read on: its next command names a later position than that of
-            // this service, and `begin_join` ends the container.
+            // anew. One of Aeron may read on, and the container recovers that part.
             JoinProgress::TimedOut(cause) => {
                 cycle.pending_errors.push(cause);
                 cycle.link.acknowledge(position, cycle.host.event.time, LOG_NOT_JOINED)?;

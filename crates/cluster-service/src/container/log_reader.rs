@@ -5,7 +5,6 @@
 //! ```
 
 use client::{Action, Handle, Image, ImageAssembler, Pending, Subscription};
-use runtime::point::is_bug_injected;
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::payload_length_max;
 use wire::position::{Position, SessionId, StreamId};
@@ -19,6 +18,11 @@ const FRAGMENT_LIMIT: usize = 512;
 /// Time until a refused subscription is requested again.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
 
+/// By this alias of a subscription, the module finds out how far a service has read.
+pub(super) fn alias(service_id: i32) -> String {
+    format!("log-sc-{service_id}")
+}
+
 /// The incomplete message at the end of the previous log. The next log may begin with the rest of
 /// that message, because a commit position, or the end of a failed leader's log, may lie within a
 /// message.
@@ -28,6 +32,26 @@ pub(crate) struct IncompleteMessage {
     assembler: ImageAssembler,
     /// Position at which the previous log ended.
     position: Position,
+}
+
+impl IncompleteMessage {
+    /// Like [`LogReader::poll`], for an image that continues the previous log.
+    pub(super) fn read_on(
+        &mut self,
+        (image, limit): (&mut Image, Position),
+        host: &mut Host,
+        link: &mut ModuleLink,
+        handle: &Handle,
+    ) -> Result<Progress, String> {
+        if self.position != image.position() {
+            self.assembler = ImageAssembler::new();
+        }
+        set_term_length(image, host, link, handle);
+        let progress = read_events((image, &mut self.assembler), limit, host, link, handle)?;
+        self.position = image.position();
+        host.event.position = host.event.position.max(self.position);
+        Ok(progress)
+    }
 }
 
 /// A log that is being joined.
@@ -65,7 +89,7 @@ impl Joining {
     ) -> Result<Self, String> {
         let uri = ChannelUri::parse(&join.channel)
             .map_err(|error| format!("log channel {}: {error}", join.channel))?;
-        let channel = uri.with("alias", format!("log-sc-{service_id}")).to_string();
+        let channel = uri.with("alias", alias(service_id)).to_string();
         let pending = handle.add_subscription(&channel, StreamId(join.stream_id));
         Ok(Self { join, channel, started: now.mono, state: SubscriptionState::Pending(pending) })
     }
@@ -128,15 +152,10 @@ impl Joining {
         Ok((Some(self), JoinProgress::Waiting { done, due }))
     }
 
-    fn start_reading(self, mut image: Image) -> (Option<Self>, JoinProgress) {
+    fn start_reading(self, image: Image) -> (Option<Self>, JoinProgress) {
         let SubscriptionState::Open(subscription) = self.state else {
             unreachable!("the subscription is open");
         };
-        // A leader's archive revokes a catch-up that it stops. The module may have read more of it
-        // than the service, and the next log begins where the module is.
-        if !is_bug_injected("revoked-log-unread") {
-            image.outlast_revocation();
-        }
         let reader = LogReader {
             join: self.join,
             subscription,
@@ -230,48 +249,21 @@ impl LogReader {
         link: &mut ModuleLink,
         handle: &Handle,
     ) -> Result<Progress, String> {
-        let mut progress = Progress::default();
         let bound = limit.min(self.join.max_position);
         self.subscription.update();
         let (image, assembler) = (&mut self.image, &mut self.assembler);
-        let (is_closed, before) = (image.is_closed(), image.position());
-        if is_closed && !image.is_revoked() {
+        if image.is_closed() {
             let last_position = self.image_position.unwrap_or(host.event.position);
-            progress.end = Some(last_position.min(self.join.max_position));
-            return Ok(progress);
+            let end = Some(last_position.min(self.join.max_position));
+            return Ok(Progress { end, ..Progress::default() });
         }
         if self.image_position.is_none() {
-            let term_length = image.term_length();
-            host.requests.set_longest_message(payload_length_max(term_length));
-            link.set_log_term_length(term_length, handle);
+            set_term_length(image, host, link, handle);
         }
-        let mut failure = None;
-        progress.fragments = image.bounded_controlled_poll(bound, FRAGMENT_LIMIT, |fragment| {
-            assembler.on_fragment_controlled(fragment, |message| {
-                match handle_event(host, link, message.payload(), message.position(), handle) {
-                    // The module reads the position after each event, to tell a slow service from
-                    // one that hangs.
-                    Ok(Flow::Continue) => Action::Commit,
-                    Ok(Flow::Pause) => Action::Break,
-                    Ok(Flow::Snapshot) => {
-                        progress.is_snapshot_due = true;
-                        Action::Break
-                    }
-                    Err(error) => {
-                        failure = Some(error);
-                        Action::Break
-                    }
-                }
-            })
-        });
-        if let Some(error) = failure {
-            return Err(error);
-        }
+        let mut progress = read_events((image, assembler), bound, host, link, handle)?;
         let position = image.position();
         self.image_position = Some(position);
-        let is_exhausted = is_closed && position == before && limit >= self.join.max_position;
-        let has_ended =
-            position >= self.join.max_position || image.is_end_of_stream() || is_exhausted;
+        let has_ended = position >= self.join.max_position || image.is_end_of_stream();
         // Only a pass that reads nothing reports the end. So the requests and the snapshot that
         // follow from the last event are handled first.
         if progress.fragments == 0 && has_ended {
@@ -279,6 +271,41 @@ impl LogReader {
         }
         Ok(progress)
     }
+}
+
+fn set_term_length(image: &Image, host: &mut Host, link: &mut ModuleLink, handle: &Handle) {
+    host.requests.set_longest_message(payload_length_max(image.term_length()));
+    link.set_log_term_length(image.term_length(), handle);
+}
+
+fn read_events(
+    (image, assembler): (&mut Image, &mut ImageAssembler),
+    bound: Position,
+    host: &mut Host,
+    link: &mut ModuleLink,
+    handle: &Handle,
+) -> Result<Progress, String> {
+    let mut progress = Progress::default();
+    let mut failure = None;
+    progress.fragments = image.bounded_controlled_poll(bound, FRAGMENT_LIMIT, |fragment| {
+        assembler.on_fragment_controlled(fragment, |message| {
+            match handle_event(host, link, message.payload(), message.position(), handle) {
+                // The module reads the position after each event, to tell a slow service from
+                // one that hangs.
+                Ok(Flow::Continue) => Action::Commit,
+                Ok(Flow::Pause) => Action::Break,
+                Ok(Flow::Snapshot) => {
+                    progress.is_snapshot_due = true;
+                    Action::Break
+                }
+                Err(error) => {
+                    failure = Some(error);
+                    Action::Break
+                }
+            }
+        })
+    });
+    failure.map_or(Ok(progress), Err)
 }
 
 /// How a pass continues after an event.

@@ -21,6 +21,7 @@ pub(crate) mod event_log;
 mod later_snapshot;
 pub(crate) mod link;
 pub(crate) mod log_reader;
+mod log_recovery;
 pub(crate) mod mark;
 pub(crate) mod playback;
 pub(crate) mod query_link;
@@ -372,6 +373,7 @@ impl Container {
         let Stage::Active(active) = stage else { return Ok(None) };
         let mut cycle = CycleContext {
             config: &self.config,
+            ports: &self.ports,
             handle,
             host: &mut self.host,
             link,
@@ -419,6 +421,7 @@ impl Container {
             Stage::Active(mut active) => {
                 let mut cycle = CycleContext {
                     config: &self.config,
+                    ports: &self.ports,
                     handle,
                     host: &mut self.host,
                     link: &mut running.link,

@@ -14,9 +14,9 @@ use crate::container::config::Config;
 use crate::snapshot::archive::{Archive, Cause};
 use crate::snapshot::progress_limit::ProgressLimit;
 
-const RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
+pub(super) const RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 /// How long replays may fail at the same position.
-const FAILURE_TIMEOUT: Nanos = Nanos::from_secs(60);
+pub(super) const FAILURE_TIMEOUT: Nanos = Nanos::from_secs(60);
 
 pub(crate) struct Playback {
     recording_id: i64,
@@ -56,6 +56,17 @@ impl Playback {
             retry_at: Nanos(i64::MIN),
             failing_since: None,
         }
+    }
+
+    /// Reads a part of the log, with a subscription that has this alias.
+    pub(crate) fn of_log(
+        recording_id: i64,
+        (from, to): (Position, Position),
+        alias: String,
+    ) -> Self {
+        let mut playback = Self::of_snapshot(recording_id);
+        (playback.position, playback.end, playback.alias) = (Some(from), Some(to), Some(alias));
+        playback
     }
 
     pub(crate) fn is_complete(&self) -> bool {
