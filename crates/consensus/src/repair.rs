@@ -271,8 +271,10 @@ impl Context {
     }
 
     /// Whether this member is no candidate because of a hole, and hinders no other one (R3).
+    /// The same holds while its services load their snapshot.
     pub(crate) fn stands_back(&self) -> bool {
         self.needed_hole().is_some() && self.holes.follows(RepairRule::StandBack)
+            || self.control.state == crate::ModuleState::Init && self.counters.elections > 0
     }
 
     /// The hole from which on this member acknowledges nothing (R4).

@@ -251,6 +251,10 @@ impl ClusteredService for OrderBookService {
         if is_complete { Step::Done } else { Step::More }
     }
 
+    fn abandon_snapshot(&mut self) -> bool {
+        true
+    }
+
     fn state_hash(&self) -> Option<u64> {
         Some(Self::state_hash(self))
     }

@@ -148,6 +148,10 @@ impl ClusteredService for MemberService {
         step
     }
 
+    fn abandon_snapshot(&mut self) -> bool {
+        self.service.abandon_snapshot()
+    }
+
     fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) {
         if let Some(progress) = &mut lock(&self.history).members[self.member] {
             progress.is_leader = role == Role::Leader;

@@ -8,6 +8,7 @@ mod held;
 mod past;
 mod running_time;
 pub(crate) mod session;
+mod snapshot;
 
 use std::any::Any;
 use std::fmt::Display;
@@ -37,9 +38,8 @@ use crate::host::session::{Session, Sessions};
 use crate::interface::query::{Query, QueryError};
 use crate::managed::{self, Managed};
 use crate::requests::Requests;
-use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
+use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
 use crate::snapshot::pieces::Joiner;
-use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 use crate::state::hash::next_hash_time;
 use crate::state::timeline::Timeline;
 
@@ -71,7 +71,7 @@ pub(crate) struct Host {
     /// The container's client of the driver, for the service. `None` until the container has
     /// connected to the driver.
     aeron: Option<Handle>,
-    /// Whether the service has begun to write a snapshot and has not returned [`Step::Done`] yet.
+    /// Whether the service has begun to write a snapshot and has not finished it yet.
     has_unfinished_snapshot: bool,
     /// Whether the service sends messages to clients.
     is_responder: bool,
@@ -311,38 +311,6 @@ impl Host {
                 service.on_role_change(cluster, role);
             });
         }
-    }
-
-    /// Whether the service has begun a snapshot that it has not finished. If so, the next call of
-    /// [`Host::take_snapshot`] continues that snapshot.
-    pub(crate) const fn has_unfinished_snapshot(&self) -> bool {
-        self.has_unfinished_snapshot
-    }
-
-    /// Lets the service write the next part of its state.
-    ///
-    /// If the service panics, only the snapshot fails and the service continues. That is safe
-    /// because services must not change their state while they write it
-    /// (docs/services/saving-state.md, "Snapshots").
-    ///
-    /// # Errors
-    /// The service panicked or failed.
-    pub(crate) fn take_snapshot(&mut self, pending: &mut PendingSnapshot) -> Result<Step, String> {
-        self.has_unfinished_snapshot = true;
-        pending.set_longest(self.requests.longest_message());
-        let (mut step, newest) = (Step::More, self.tail.newest());
-        let result = self.try_call(|service, cluster| {
-            step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
-        });
-        self.refuse_events_after(newest, "take_snapshot");
-        result.map_err(|panic| {
-            format!("the service panicked in take_snapshot: {}", panic_text(&*panic))
-        })?;
-        if let Some(cause) = &self.failure {
-            return Err(format!("the service failed: {cause}"));
-        }
-        self.has_unfinished_snapshot = step == Step::More;
-        pending.failure.take().map_or(Ok(step), Err)
     }
 
     /// Handles one message of the log. `position` is the log position after it. Without `handle`,
@@ -602,6 +570,8 @@ mod tests {
     use wire::numbered::{Marked, RequestHeader, batch};
 
     use super::*;
+    use crate::service::Step;
+    use crate::snapshot::SnapshotWriter;
 
     /// A service whose background work sets a timer from the second call on. It panics at every
     /// message, and adds a gauge whenever it is informed of its end.

@@ -173,7 +173,8 @@ pub trait ClusteredService: Send {
     /// [`SnapshotWriter::last`] returns the message after which to continue, or `None` at the start
     /// of a snapshot. A service that keeps its own cursor must reset it when it returns
     /// [`Step::Done`]. If the snapshot fails, the container drops the remaining messages, but still
-    /// calls the service until it returns [`Step::Done`].
+    /// calls the service until it returns [`Step::Done`], unless the service implements
+    /// [`abandon_snapshot`](Self::abandon_snapshot).
     ///
     /// The messages stay in memory until they are sent to the archive, which happens only between
     /// calls. So write until [`SnapshotWriter::is_full`] is true, then return [`Step::More`].
@@ -184,6 +185,13 @@ pub trait ClusteredService: Send {
     /// error log, and the service continues with the state that `self` then has.
     fn take_snapshot(&mut self, cluster: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>)
     -> Step;
+
+    /// The unfinished snapshot has failed or was cancelled. Return true if the next call of
+    /// `take_snapshot` begins a new one: the service has no cursor, or resets it here. With false,
+    /// the service has to write the rest first, and its member cannot lead meanwhile.
+    fn abandon_snapshot(&mut self) -> bool {
+        false
+    }
 
     /// A hash of the replicated state, which the members compare: see docs/services/state-hash.md
     /// and [`StateHasher`](crate::StateHasher). With `None`, nothing is compared.

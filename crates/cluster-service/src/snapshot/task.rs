@@ -12,6 +12,7 @@
 //! that cursor. So after a failure the container calls the service until it has written its whole
 //! state, and drops the output. This is the stage `Finishing`. If this stage fails or takes too
 //! long, the next snapshot begins with `Finishing`. All other snapshots begin with `Recording`.
+//! `Finishing` has nothing to do for a service that can abandon its snapshot.
 //!
 //! After `Finishing`, the recording of the failed snapshot is deleted (`Deleting`), so that
 //! failures do not fill the disk.
@@ -126,7 +127,7 @@ impl SnapshotTask {
                 }
             }
             Stage::Recording(recording) if self.is_cancelled => {
-                stage_after_failure(*recording, CANCELLED.to_string(), now)
+                stage_after_failure(*recording, host, CANCELLED.to_string(), now)
             }
             Stage::Recording(mut recording) => match recording.poll(handle, host, now) {
                 Ok(Ok(recording_id)) => return Progress::Recorded(recording_id),
@@ -135,7 +136,7 @@ impl SnapshotTask {
                     self.stage = Stage::Recording(recording);
                     return Progress::Running(work);
                 }
-                Err(cause) => stage_after_failure(*recording, cause, now),
+                Err(cause) => stage_after_failure(*recording, host, cause, now),
             },
             Stage::Deleting(mut deletion, cause) => match deletion.poll(now) {
                 Ok(Some(work)) => {
@@ -162,7 +163,13 @@ impl SnapshotTask {
 }
 
 /// The stage after a recording has failed for this `cause`.
-fn stage_after_failure(recording: SnapshotRecording, cause: String, now: Now) -> Stage {
+fn stage_after_failure(
+    recording: SnapshotRecording,
+    host: &mut Host,
+    cause: String,
+    now: Now,
+) -> Stage {
+    host.abandon_snapshot();
     let (pending, deletion) = recording.abort(now);
     let next_step = AfterFinishing::Fail(cause, deletion.map(Box::new));
     Stage::Finishing(Finishing::new(pending, now), next_step)

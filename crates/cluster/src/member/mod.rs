@@ -77,7 +77,7 @@ pub(crate) struct Facts {
     pub(crate) wanted_snapshot: Option<Position>,
     /// The recordings that the services load; empty once all have started.
     pub(crate) loading: Vec<RecordingId>,
-    /// Whether a service waits in vain for the repair of one of these.
+    /// Whether a service waits at a hole in one of these, for which no piece comes.
     pub(crate) is_load_hopeless: bool,
     /// While this member joins from a snapshot: the status to send in place of the usual one.
     pub(crate) joiner_status: Option<Status>,

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use client::{Client, Counter, Resource};
-use consensus::{Input, ModuleState};
+use consensus::{ElectionState, Input, ModuleState};
 use runtime::duty_cycle::FullPassTimer;
 use runtime::files::FileLock;
 use runtime::{Halt, Nanos, Now, Work};
@@ -28,6 +28,9 @@ const ACTIVE_TICK_INTERVAL: Nanos = Nanos::from_millis(50);
 /// Longest time for which an ending module waits for its last records to be durable.
 const SHUTDOWN_TIMEOUT: Nanos = Nanos::from_secs(1);
 
+/// How long an election waits for services that load a snapshot, or finish a cancelled one.
+const SNAPSHOT_PATIENCE: Nanos = Nanos::from_millis(300);
+
 /// The running module: the core, and everything that does I/O for it.
 pub(crate) struct Module {
     pub(super) member: Member,
@@ -38,6 +41,8 @@ pub(crate) struct Module {
     /// Its key names the snapshots that services load. It exists until all services have started.
     pub(super) recovery: Option<Resource<Counter>>,
     pub(super) durations: Durations,
+    /// Since when the services are busy with a snapshot while the member is not in service.
+    pub(super) snapshot_since: Option<Nanos>,
     /// Events of the archive, held back until recording.log durably names the log's recording.
     pub(super) held_inputs: VecDeque<Input<'static>>,
     /// The latest time at which the module ends, even if its last records are not durable. `None`
@@ -79,6 +84,7 @@ impl Module {
                 self.recovery = None;
                 member.facts.loading.clear();
             }
+            watch_snapshot(member, &mut self.snapshot_since, now);
         }
         if work.done > 0 || !member.is_steady() {
             timer.on_rare_event(now);
@@ -165,4 +171,12 @@ impl Module {
         self.mark_file.terminate();
         self.client.close();
     }
+}
+
+fn watch_snapshot(Member { core, facts, .. }: &mut Member, since: &mut Option<Nanos>, now: Now) {
+    let status = core.status();
+    let is_busy = !facts.loading.is_empty() || status.module_state() == ModuleState::Snapshot;
+    let is_waiting = is_busy && status.election_state() != ElectionState::Closed;
+    *since = is_waiting.then(|| since.unwrap_or(now.mono));
+    core.set_snapshot_overdue(since.is_some_and(|at| now.mono >= at + SNAPSHOT_PATIENCE));
 }

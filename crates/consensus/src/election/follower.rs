@@ -62,6 +62,8 @@ enum Step {
     },
     /// FOLLOWER_LOG_INIT, FOLLOWER_LOG_AWAIT and FOLLOWER_READY: joins the live log.
     LogJoin(Join),
+    /// FOLLOWER_READY: records the live log, while the services are busy with a snapshot.
+    Recording,
     Following,
 }
 
@@ -99,7 +101,7 @@ pub(crate) struct Follower {
 fn request_catchup(ctx: &mut Context, leader: MemberId, term: LeadershipTermId) {
     let message = CatchupPosition {
         leadership_term_id: term,
-        log_position: ctx.log.position,
+        log_position: ctx.followed_position(),
         follower_member_id: ctx.id(),
         catchup_endpoint: alloc::string::String::new(),
     };
@@ -117,7 +119,7 @@ impl Follower {
             Step::Catchup { join: Join::Joined, .. } => ElectionState::FollowerCatchup,
             Step::Catchup { .. } => ElectionState::FollowerCatchupAwait,
             Step::LogJoin(Join::AwaitImage) => ElectionState::FollowerLogInit,
-            Step::LogJoin(Join::Joined) => ElectionState::FollowerReady,
+            Step::LogJoin(Join::Joined) | Step::Recording => ElectionState::FollowerReady,
             Step::LogJoin(_) => ElectionState::FollowerLogAwait,
             Step::Following => ElectionState::Closed,
         }
@@ -250,7 +252,7 @@ impl Follower {
         }
         self.last_message_at = now;
         ctx.leadership.last_update = now;
-        if is_following && !ctx.is_behind_leader() {
+        if matches!(self.step, Step::Following | Step::Recording) && !ctx.is_behind_leader() {
             // The recording has everything that earlier messages reported.
             self.last_progress = now;
         }
@@ -300,7 +302,7 @@ impl Follower {
                     *join = Join::AwaitRecording;
                     ctx.out.archive(ArchiveAction::RecordImage);
                     // Fails if the image does not begin where this member continues to read.
-                    position != ctx.log.position
+                    position != ctx.followed_position()
                 }
                 (
                     Join::AwaitRecording,
@@ -321,7 +323,10 @@ impl Follower {
 
     /// Whether this member has subscribed to the leader's log.
     fn has_subscribed(&self) -> bool {
-        matches!(self.step, Step::Catchup { .. } | Step::LogJoin(_) | Step::Following)
+        matches!(
+            self.step,
+            Step::Catchup { .. } | Step::LogJoin(_) | Step::Recording | Step::Following
+        )
     }
 
     /// Continues after a copy of a part of the log has ended: a new canvass determines the next
@@ -364,7 +369,18 @@ impl Follower {
             ctx.settle_membership(self.leader);
         }
         loss::end_if_recovered(ctx, self.term, matches!(self.step, Step::Following));
+        let is_held = ctx.is_held_by_snapshot();
         match self.step {
+            // A held member has begun no replay, because its services are not idle.
+            Step::Replay(_) if is_held => {
+                ctx.control.follower_snapshot.record_only(false);
+                self.open_log(ctx)
+            }
+            _ if self.has_subscribed()
+                && is_held != ctx.control.follower_snapshot.is_recording_only() =>
+            {
+                restart(ctx)
+            }
             Step::Listing(_) | Step::Replication { .. } => {
                 if self.last_progress + timeout <= now {
                     ctx.on_failed_copy(self.term);
@@ -376,12 +392,12 @@ impl Follower {
             Step::Replay(_) => self.advance_replay(ctx),
             Step::Catchup { .. } => self.advance_catchup(ctx, timeout),
             Step::LogJoin(_) => self.advance_join(ctx, timeout),
-            Step::Following if self.is_stuck(ctx) => restart(ctx),
+            Step::Following | Step::Recording if self.is_stuck(ctx) => restart(ctx),
             Step::Repair if self.has_surplus(ctx) => {
                 ballot::force_election(ctx);
                 canvass::enter(ctx)
             }
-            Step::Repair | Step::Following => Election::Follower(self),
+            Step::Repair | Step::Recording | Step::Following => Election::Follower(self),
         }
     }
 
@@ -473,7 +489,8 @@ impl Follower {
             advance_services(ctx, join, self.log_session_id);
             return Election::Follower(self);
         }
-        let is_near = ctx.log.position.0 >= target.0 - ctx.config.live_add_window();
+        let is_recording_only = ctx.control.follower_snapshot.is_recording_only();
+        let is_near = ctx.followed_position().0 >= target.0 - ctx.config.live_add_window();
         if !*is_live && (is_near || *is_stopped) {
             *is_live = true;
             ctx.out.archive(ArchiveAction::AddLiveDestination);
@@ -482,12 +499,12 @@ impl Follower {
             || self.pace.has_kept_up(ctx.log.position, target, ctx.mono());
         // As in Aeron, a snapshot at the end of the catch-up is completed first.
         let is_read = is_read && ctx.control.state != ModuleState::Snapshot;
-        if *is_stopped && is_read {
+        if *is_stopped && (is_read || is_recording_only) {
             ctx.out.archive(ArchiveAction::RemoveCatchupDestination);
             return self.complete(ctx);
         }
         let is_stalled = ctx.log.recorded < target
-            && ctx.control.is_running()
+            && (ctx.control.is_running() || is_recording_only)
             && self.last_progress + timeout <= ctx.mono();
         if is_stalled { restart(ctx) } else { Election::Follower(self) }
     }
@@ -511,6 +528,9 @@ impl Follower {
     /// Completes the election, and reports the append position to the leader at once.
     fn complete(mut self, ctx: &mut Context) -> Election {
         self.last_report = None;
+        if ctx.control.follower_snapshot.is_recording_only() {
+            return Election::Follower(Self { step: Step::Recording, ..self });
+        }
         self.step = Step::Following;
         self.report(ctx);
         ctx.history.is_node_start = false;
@@ -528,7 +548,7 @@ impl Follower {
         // that has not joined by then would wait for that stream for ever.
         let recorded = match self.step {
             Step::Catchup { join, .. } if join != Join::Joined => {
-                ctx.log.recorded.min(ctx.log.position)
+                ctx.log.recorded.min(ctx.followed_position())
             }
             _ => ctx.log.recorded,
         };

@@ -36,6 +36,10 @@ impl Join {
 /// the join once all services have joined.
 pub(super) fn advance_services(ctx: &mut Context, join: &mut Join, session_id: i32) {
     match join {
+        Join::AwaitServices { .. } if ctx.control.follower_snapshot.is_recording_only() => {
+            *join = Join::Joined;
+            ctx.control.follower_snapshot.record_only(true);
+        }
         Join::AwaitServices { is_sent: false } if ctx.state.services.is_idle() => {
             *join = Join::AwaitServices { is_sent: true };
             ctx.join_log(ServiceAction::JoinLog {

@@ -62,7 +62,7 @@ pub enum ElectionState {
 /// as long as the member leads or follows.
 #[derive(Clone, Debug)]
 pub(crate) enum Election {
-    /// Waits until all services have started.
+    /// Waits until all services have started, or the others need the vote of this member.
     Starting,
     /// The log is being closed; `LogLeft` ends this phase.
     Init,
@@ -158,6 +158,15 @@ impl Election {
                 Input::Archive(ArchiveInput::LogLeft { recorded }) => on_log_left(ctx, *recorded),
                 _ => Self::Init,
             },
+            // If all members have just started, they wait for each other: the longest log wins.
+            Self::Starting
+                if ctx.is_held_by_snapshot()
+                    && ctx.has_peer_served()
+                    && matches!(input, Input::Peer(PeerMessage::CanvassPosition(_))) =>
+            {
+                ctx.counters.elections += 1;
+                begin(ctx)
+            }
             Self::Starting | Self::Halted => self,
             Self::Canvass(phase) => phase.handle(ctx, input),
             Self::Truncation(phase) => phase.handle(ctx, input),

@@ -73,6 +73,11 @@ impl Context {
         }
     }
 
+    /// Whether another member reports that it has been in service since its start.
+    pub(crate) fn has_peer_served(&self) -> bool {
+        self.reports().any(|it| has_flag(it, HAS_SERVED))
+    }
+
     /// The rank that a member has recently reported. A member without reports counts as fit.
     pub(crate) fn rank_of(&self, member: MemberId) -> Rank {
         self.report_of(member).map_or(Rank::Fit, |report| report.rank)

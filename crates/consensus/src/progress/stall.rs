@@ -212,7 +212,7 @@ impl Context {
         let requested = requested + i64::from(snapshot.is_some());
         let done = measures.service_position.0 + acknowledged;
         let due = match election {
-            Election::Starting => done,
+            _ if self.control.state == ModuleState::Init => done,
             _ => executable.max(measures.service_position).0 + requested,
         };
         measures.service.observe(done, due, span);

@@ -14,6 +14,10 @@
 //! the live log at the request, and only the archive continues: the follower records and
 //! acknowledges the log as before. After the snapshot, module and services read the log from a
 //! replay of that growing recording. At the next election the follower returns to the stage `Live`.
+//!
+//! A member whose services load a snapshot, or finish a cancelled one, cannot read the log either.
+//! So that the others need not wait, it follows a leader in the stage `RecordingOnly`. When its
+//! services are ready, it begins its election anew (docs/internals/election.md).
 
 use alloc::collections::VecDeque;
 
@@ -28,6 +32,7 @@ use crate::interface::action::{ArchiveAction, Outcome, ServiceAction};
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::input::{ArchiveInput, Input};
 use crate::state::control::ModuleState;
+use crate::state::service::Barrier;
 
 /// A command for all services of a follower. Each service answers `Take` with one
 /// [`ServiceInput::Ack`](crate::ServiceInput::Ack).
@@ -54,6 +59,10 @@ enum Stage {
     /// Waits until all services have joined the replay.
     Joining,
     Replaying,
+    /// Only the archive reads the leader's log, once it has joined that log.
+    RecordingOnly {
+        is_joined: bool,
+    },
 }
 
 /// The leader's request, and the progress of the follower.
@@ -72,6 +81,10 @@ pub(crate) struct FollowerSnapshot {
     commands: VecDeque<SnapshotCommand>,
     /// Number of snapshots that this member has recorded alone since its start.
     count: u64,
+    /// Whether an election has cancelled a snapshot that has not ended yet.
+    is_abandoned: bool,
+    /// See [`Consensus::set_snapshot_overdue`].
+    is_overdue: bool,
 }
 
 impl FollowerSnapshot {
@@ -83,6 +96,14 @@ impl FollowerSnapshot {
     /// Whether this member is writing a snapshot alone.
     pub(crate) const fn is_writing(&self) -> bool {
         matches!(self.stage, Stage::Writing { .. })
+    }
+
+    pub(crate) const fn is_recording_only(&self) -> bool {
+        matches!(self.stage, Stage::RecordingOnly { .. })
+    }
+
+    pub(crate) const fn record_only(&mut self, is_joined: bool) {
+        self.stage = Stage::RecordingOnly { is_joined };
     }
 
     /// Called when the services have acknowledged that they have joined the log. `relevant_ids` has
@@ -108,6 +129,7 @@ impl FollowerSnapshot {
     /// snapshot: this member may be elected next, and could not serve until the snapshot has ended.
     pub(crate) fn on_log_left(&mut self, position: Position) {
         self.cancel(position);
+        self.is_abandoned |= self.is_writing();
         (self.stage, self.flags_to_append, self.appended) = (Stage::Live, None, None);
     }
 }
@@ -125,6 +147,27 @@ impl Context {
         }
     }
 
+    /// Whether the election goes on without the services, which are busy with a snapshot.
+    pub(crate) fn is_held_by_snapshot(&self) -> bool {
+        let own = &self.control.follower_snapshot;
+        own.is_overdue
+            && match self.control.state {
+                ModuleState::Init => true,
+                ModuleState::Snapshot => {
+                    own.is_abandoned && self.state.services.awaits(Barrier::Snapshot)
+                }
+                _ => false,
+            }
+    }
+
+    /// Where this follower joins the log of its leader, and later how far it has got there.
+    pub(crate) const fn followed_position(&self) -> Position {
+        match self.control.follower_snapshot.is_recording_only() {
+            true => self.log.recorded,
+            false => self.log.position,
+        }
+    }
+
     fn can_snapshot_alone(&self, election: &Election) -> bool {
         let own = &self.control.follower_snapshot;
         matches!(election, Election::Follower(phase) if phase.state() == ElectionState::Closed)
@@ -137,6 +180,7 @@ impl Context {
 
     /// Takes the next step after `input` was handled.
     pub(crate) fn advance_follower_snapshot(&mut self, input: &Input<'_>, election: &Election) {
+        self.control.follower_snapshot.is_abandoned &= self.control.state == ModuleState::Snapshot;
         if let Some((position, term)) = self.control.follower_snapshot.received.take()
             && self.can_snapshot_alone(election)
         {
@@ -184,6 +228,13 @@ impl Consensus {
         flags.is_some()
     }
 
+    /// Sets whether the services have loaded or written a snapshot for so long that an election
+    /// should not wait for them.
+    #[doc(hidden)]
+    pub const fn set_snapshot_overdue(&mut self, is_overdue: bool) {
+        self.ctx.control.follower_snapshot.is_overdue = is_overdue;
+    }
+
     /// Passes the queued commands to `perform` in order, until one is back pressured. Each command
     /// is meant for all services. Returns the number of commands removed from the queue.
     pub fn drain_snapshot_commands(
@@ -221,8 +272,10 @@ impl Status<'_> {
     /// Whether this follower has begun a snapshot alone since the last election. If so, the agent
     /// must skip everything in the image of the live log. It must answer
     /// [`ArchiveAction::StartReplay`] without closing that image, and read the log from the replay.
+    /// Also true while the member only records the log.
     #[must_use]
     pub fn skips_live_log(self) -> bool {
-        self.0.ctx.control.follower_snapshot.stage != Stage::Live
+        let stage = self.0.ctx.control.follower_snapshot.stage;
+        !matches!(stage, Stage::Live | Stage::RecordingOnly { is_joined: false })
     }
 }

@@ -106,6 +106,10 @@ impl Services {
         self.expected.is_empty()
     }
 
+    pub(crate) fn awaits(&self, barrier: Barrier) -> bool {
+        self.expected.front().is_some_and(|it| it.barrier == barrier)
+    }
+
     pub(crate) const fn acknowledged_position(&self) -> Position {
         self.acknowledged_position
     }

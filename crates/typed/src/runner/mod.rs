@@ -127,6 +127,10 @@ impl<S: Service> ClusteredService for Typed<S> {
         self.runner.write(writer)
     }
 
+    fn abandon_snapshot(&mut self) -> bool {
+        true
+    }
+
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, record: &[u8]) {
         self.runner.restore(record).unwrap_or_else(|cause| cluster.fail(cause));
     }

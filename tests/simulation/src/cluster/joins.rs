@@ -64,6 +64,23 @@ impl Fixture {
         lock(&self.simulation.oracle).contents.padding_records = records;
     }
 
+    /// Makes the main services take `millis` for each record that they write or load.
+    pub fn slow_down_snapshots(&mut self, millis: i64) {
+        lock(&self.simulation.oracle).service_times.per_record = Nanos::from_millis(millis);
+    }
+
+    /// Sets whether the main services implement `abandon_snapshot`.
+    pub fn set_abandon_snapshot(&mut self, is_implemented: bool) {
+        lock(&self.simulation.oracle).script.abandons_snapshots = is_implemented;
+    }
+
+    /// How many records of snapshots the main services of a member have written or loaded.
+    #[must_use]
+    pub fn snapshot_records(&self, member: usize) -> u64 {
+        let oracle = lock(&self.simulation.oracle);
+        oracle.service_times.record_counts.get(&member).copied().unwrap_or(0)
+    }
+
     /// Records all changes to a member's files. Only files created after this call are covered.
     pub fn watch_files(&mut self, member: usize) -> Journal {
         let host = self.host(member);

@@ -22,6 +22,10 @@ const TIME_SLICE: Nanos = Nanos::from_millis(3);
 pub(super) struct ServiceTimes {
     /// By member: the time that each event takes.
     pub(super) per_event: BTreeMap<usize, Nanos>,
+    /// The time that it takes to write or load a record of a snapshot.
+    pub(super) per_record: Nanos,
+    /// By member: how many such records its services have written or loaded.
+    pub(super) record_counts: BTreeMap<usize, u64>,
     /// The number of an event that takes long on all members, and how long it takes.
     pub(super) long_step: Option<(u64, Nanos)>,
     /// By starved member: the time in which its threads get one time slice.
@@ -37,6 +41,11 @@ impl ServiceTimes {
         if let Some(span) = long_step.or_else(|| self.per_event.get(&member).copied()) {
             self.occupy(member, now, span);
         }
+    }
+
+    pub(super) fn on_record(&mut self, member: usize, now: Nanos) {
+        *self.record_counts.entry(member).or_default() += 1;
+        self.occupy(member, now, self.per_record);
     }
 
     /// Keeps a member's service busy for `span`, after the calls that it is busy with.

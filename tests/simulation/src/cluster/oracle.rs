@@ -100,6 +100,7 @@ pub(super) struct Script {
     pub(super) is_enabled: bool,
     /// Whether the main services have no `new_instance`.
     pub(super) lacks_new_instance: bool,
+    pub(super) abandons_snapshots: bool,
     /// By member: how many messages without a number its service has executed.
     pub(super) echo_counts: BTreeMap<usize, u64>,
     /// The executed numbered messages, in order.

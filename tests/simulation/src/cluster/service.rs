@@ -332,6 +332,11 @@ impl HashChainService {
         records
     }
 
+    fn on_record(&self) {
+        let oracle = &mut *lock(&self.oracle);
+        oracle.service_times.on_record(self.member, oracle.now);
+    }
+
     /// Reports a violation to the oracle and ends the service.
     fn fail(&self, cluster: &mut Cluster<'_>, violation: &str) {
         lock(&self.oracle).fail(format!("member {}: {violation}", self.member));
@@ -343,6 +348,7 @@ impl ClusteredService for HashChainService {
     /// Reads the records in the order in which they were written: state, timers, filler records,
     /// deduplication, outbox.
     fn on_snapshot(&mut self, cluster: &mut Cluster<'_>, message: &[u8]) {
+        self.on_record();
         if self.timers_left > 0 {
             let added = self.state.add_timers(message);
             match added.and_then(|added| self.timers_left.checked_sub(added)) {
@@ -545,6 +551,10 @@ impl ClusteredService for HashChainService {
             .then_some(self.state.hash ^ self.outbox.state_hash() ^ offset)
     }
 
+    fn abandon_snapshot(&mut self) -> bool {
+        self.records_to_write.take_if(|_| lock(&self.oracle).script.abandons_snapshots).is_some()
+    }
+
     fn take_snapshot(
         &mut self,
         cluster: &mut Cluster<'_>,
@@ -554,6 +564,7 @@ impl ClusteredService for HashChainService {
         // A few records per call, so that a snapshot takes several calls.
         for message in records.split_off(records.len().saturating_sub(6)).into_iter().rev() {
             writer.write(&message);
+            self.on_record();
         }
         if !records.is_empty() {
             self.records_to_write = Some(records);

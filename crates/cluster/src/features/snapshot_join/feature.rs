@@ -262,7 +262,7 @@ impl Feature for Join {
             self.is_enabled && self.later.is_none() && self.progress.phase != JoinPhase::Restarting;
         if self.fetch.is_some() {
             self.advance_fetch(member, is_electing, now);
-        } else if is_electing && is_started && may_fetch {
+        } else if is_electing && member.core.status().counters().elections > 0 && may_fetch {
             self.begin_fetch_if_stalled(member, now);
         } else {
             (self.leader, self.log_end) = (None, None);

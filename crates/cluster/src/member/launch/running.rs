@@ -94,6 +94,7 @@ impl ConsensusModule {
             durations: Durations { stalls, snapshot_began: None },
             held_inputs: Default::default(),
             ends_at: None,
+            snapshot_since: None,
             logged: None,
             full_pass_timer: FullPassTimer::relaxed(),
         };

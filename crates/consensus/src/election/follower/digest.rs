@@ -55,6 +55,7 @@ impl Follower {
             }
             Step::Following => writer.word(5),
             Step::Repair => writer.word(7),
+            Step::Recording => writer.word(8),
             Step::Listing(terms) => {
                 writer.word(6);
                 terms.digest(writer);

@@ -189,6 +189,10 @@ impl ClusteredService for ShopService {
         self.typed.take_snapshot(cluster, writer)
     }
 
+    fn abandon_snapshot(&mut self) -> bool {
+        self.typed.abandon_snapshot()
+    }
+
     fn state_hash(&self) -> Option<u64> {
         self.typed.state_hash()
     }

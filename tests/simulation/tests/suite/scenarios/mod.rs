@@ -34,6 +34,7 @@ mod service_faults;
 mod services;
 mod sessions;
 mod single_node;
+mod slow_snapshots;
 mod snapshots;
 mod standby;
 

@@ -1,0 +1,47 @@
+//! The calls with which a service writes a snapshot.
+
+use super::{Host, panic_text};
+use crate::service::Step;
+use crate::snapshot::{PendingSnapshot, SnapshotWriter};
+
+impl Host {
+    /// Whether the service has begun a snapshot that it has not finished. If so, the next call of
+    /// [`Host::take_snapshot`] continues that snapshot.
+    pub(crate) const fn has_unfinished_snapshot(&self) -> bool {
+        self.has_unfinished_snapshot
+    }
+
+    pub(crate) fn abandon_snapshot(&mut self) {
+        let mut is_abandoned = !self.has_unfinished_snapshot;
+        if !is_abandoned {
+            self.call("abandon_snapshot", |service, _| is_abandoned = service.abandon_snapshot());
+        }
+        self.has_unfinished_snapshot = !is_abandoned;
+    }
+
+    /// Lets the service write the next part of its state.
+    ///
+    /// If the service panics, only the snapshot fails and the service continues. That is safe
+    /// because services must not change their state while they write it
+    /// (docs/services/saving-state.md, "Snapshots").
+    ///
+    /// # Errors
+    /// The service panicked or failed.
+    pub(crate) fn take_snapshot(&mut self, pending: &mut PendingSnapshot) -> Result<Step, String> {
+        self.has_unfinished_snapshot = true;
+        pending.set_longest(self.requests.longest_message());
+        let (mut step, newest) = (Step::More, self.tail.newest());
+        let result = self.try_call(|service, cluster| {
+            step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
+        });
+        self.refuse_events_after(newest, "take_snapshot");
+        result.map_err(|panic| {
+            format!("the service panicked in take_snapshot: {}", panic_text(&*panic))
+        })?;
+        if let Some(cause) = &self.failure {
+            return Err(format!("the service failed: {cause}"));
+        }
+        self.has_unfinished_snapshot = step == Step::More;
+        pending.failure.take().map_or(Ok(step), Err)
+    }
+}
