@@ -40,7 +40,7 @@ const FRAGMENT_LIMIT: usize = 10;
 /// not contain the endpoint of the leader.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
 /// The client asks another member if it has no answer from the leader after this time.
-const ASK_INTERVAL: Nanos = Nanos::from_millis(300);
+pub const ASK_INTERVAL: Nanos = Nanos::from_millis(300);
 /// A protocol version that every leader refuses. A request with it finds the leader, and opens no
 /// session.
 const INQUIRY_VERSION: SemanticVersion = SemanticVersion::new(255, 0, 0);

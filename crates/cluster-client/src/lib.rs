@@ -55,3 +55,5 @@ pub use query::{QueryAnswer, QueryClient, QueryFailure, QueryOptions};
 pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;
 pub use wire::cluster::identity::LogIdentity;
+#[doc(hidden)]
+pub use {connect::ASK_INTERVAL, session::patience::INGRESS_PATIENCE_MAX};

@@ -16,8 +16,9 @@
 //! stream has reached its highest possible position. If no leader is connected in time,
 //! [`Session::do_work`] returns an error, and the caller drops the session.
 
+mod delivery;
 mod inquiry;
-mod patience;
+pub(crate) mod patience;
 mod pause;
 
 use client::{
@@ -108,8 +109,10 @@ pub(crate) struct Session {
     is_pause_requested: bool,
     /// `None` if the leader that opened the session runs Aeron, which logs inquiries as errors.
     inquiry: Option<Box<Inquiry>>,
-    /// Whether a message was offered since the last pass and the last received message.
+    /// Whether a message was offered since the last pass.
     has_offered: bool,
+    /// Whether that was also after the last received message.
+    expects_message: bool,
     /// When a poll last found nothing to read.
     drained_at: Nanos,
 }
@@ -185,6 +188,7 @@ impl Session {
             is_pause_requested: false,
             inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config))),
             has_offered: false,
+            expects_message: false,
             drained_at: now.mono,
         }
     }
@@ -230,7 +234,7 @@ impl Session {
                 if has_image && publication.is_connected() =>
             {
                 let done = self.acknowledge_notice() + self.keep_alive(now);
-                let expects_message = std::mem::take(&mut self.has_offered);
+                let expects_message = std::mem::take(&mut self.expects_message);
                 Ok(self
                     .inquire(handle, expects_message, now)
                     .and(Work::done(done))
@@ -380,7 +384,7 @@ impl Session {
                 return Err(OfferError::AwaitingLeader);
             }
         };
-        self.has_offered = true;
+        (self.has_offered, self.expects_message) = (true, true);
         let mut has_retried = false;
         loop {
             match offer(publication, &self.header) {
@@ -404,7 +408,7 @@ impl Session {
                 return Err(OfferError::AwaitingLeader);
             }
         };
-        self.has_offered = true;
+        (self.has_offered, self.expects_message) = (true, true);
         let claim = publication.try_claim(SESSION_HEADER_LENGTH.saturating_add(length));
         // `on_offer_error` cannot be called here, because the returned claim borrows the session.
         let claim = claim.map_err(|error| match error {
@@ -522,7 +526,7 @@ impl Session {
             _ if done == 0 => self.drained_at = now.mono,
             Some(inquiry) => {
                 inquiry.on_message(now);
-                self.has_offered = false;
+                self.expects_message = false;
             }
             None => {}
         }

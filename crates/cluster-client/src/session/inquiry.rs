@@ -7,11 +7,13 @@
 
 use std::fmt::Display;
 
-use client::Handle;
+use client::{CorrelationId, ExclusivePublication, Handle};
+use memory::counters::CounterReader;
 use runtime::{Nanos, Now, Work};
 use wire::position::TERM_LENGTH_MIN;
 use wire::uri::{ChannelUri, key};
 
+use super::delivery::{Delivery, sender_limit};
 use super::patience::{PATIENCE_MIN, Patience};
 use super::{Session, State};
 use crate::config::Config;
@@ -28,26 +30,30 @@ const RESPONSE_STREAM_OFFSET: i32 = 2_000;
 pub(super) struct Inquiry {
     config: Config,
     patience: Patience,
-    phase: Phase,
+    delivery: Delivery,
+    /// The publication that `delivery` is about, and the limit of its sender.
+    watched: Option<(CorrelationId, Option<CounterReader>)>,
+    /// The open inquiry. It ends once nothing is overdue.
+    asking: Option<Box<Connect>>,
+    /// After a failure, such as a timeout, the client asks anew at this time.
+    retry_at: Nanos,
     /// Makes the session greet a new leader. One whose address the client did not know could
     /// otherwise not announce itself through NAT.
     pub(super) greeted: Option<Route>,
 }
 
-enum Phase {
-    Idle,
-    /// The client asks at this time, unless it hears from the leader before.
-    Due(Nanos),
-    Asking(Box<Connect>),
-}
-
 impl Session {
-    /// Asks the members who leads if an expected message does not arrive.
+    /// Asks the members who leads if an expected message or acknowledgement does not arrive.
     #[inline]
     pub(super) fn inquire(&mut self, handle: &Handle, expects_message: bool, now: Now) -> Work {
         let Some(inquiry) = &mut self.inquiry else { return Work::NONE };
         if expects_message {
-            inquiry.expect_message(now);
+            inquiry.patience.expect_sign(now.mono);
+        }
+        let has_offered = std::mem::take(&mut self.has_offered);
+        match &self.state {
+            State::Connected(publication) => inquiry.watch(publication, has_offered, handle, now),
+            _ => inquiry.delivery = Delivery::NEW,
         }
         let leader = (self.leader_member_id, self.leadership_term_id);
         let (work, refusal) = inquiry.poll(handle, leader, now);
@@ -85,26 +91,43 @@ impl Inquiry {
             egress_stream_id: session.egress_stream_id.wrapping_add(RESPONSE_STREAM_OFFSET),
             ..session.clone()
         };
-        Self { config, patience: Patience::NEW, phase: Phase::Idle, greeted: None }
+        Self {
+            config,
+            patience: Patience::FOR_MESSAGES,
+            delivery: Delivery::NEW,
+            watched: None,
+            asking: None,
+            retry_at: Nanos(i64::MIN),
+            greeted: None,
+        }
     }
 
     /// Called when the client has just lost its leader.
     pub(super) fn reset(&mut self) {
-        (self.phase, self.patience) = (Phase::Idle, Patience::NEW);
+        (self.asking, self.patience) = (None, Patience::FOR_MESSAGES);
     }
 
     /// Called when the client has heard from a leader.
     #[inline]
     pub(super) fn on_message(&mut self, now: Now) {
-        self.phase = Phase::Idle;
-        self.patience.on_message(now.mono);
+        self.patience.on_sign(now.mono);
     }
 
-    /// Called when the client expects to hear from a leader.
     #[inline]
-    fn expect_message(&mut self, now: Now) {
-        if matches!(self.phase, Phase::Idle) {
-            self.phase = Phase::Due(self.patience.expect_message(now.mono));
+    fn watch(
+        &mut self,
+        publication: &ExclusivePublication,
+        has_offered: bool,
+        handle: &Handle,
+        now: Now,
+    ) {
+        let id = publication.registration_id();
+        if self.watched.as_ref().is_none_or(|watched| watched.0 != id) {
+            self.watched = Some((id, sender_limit(publication, handle)));
+            self.delivery = Delivery::NEW;
+        }
+        if let Some((_, Some(limit))) = &self.watched {
+            self.delivery.observe((publication.position().0, limit.get()), has_offered, now.mono);
         }
     }
 
@@ -112,34 +135,35 @@ impl Inquiry {
     /// of a leader, if one has arrived in this pass.
     #[inline]
     fn poll(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
-        match self.phase {
-            Phase::Idle => (Work::NONE, None),
-            Phase::Due(at) if now.mono < at => (Work::NONE.due(at), None),
-            Phase::Due(_) | Phase::Asking(_) => self.ask(handle, leader, now),
+        let due = self.patience.ends_at.min(self.delivery.patience.ends_at).max(self.retry_at);
+        if now.mono >= due {
+            return self.ask(handle, leader, now);
         }
+        (Work::done(usize::from(self.asking.take().is_some())).due(due), None)
     }
 
     #[cold]
     fn ask(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
-        // After a failure, such as a timeout, the client asks anew.
-        let connect = match std::mem::replace(&mut self.phase, Phase::Due(now.mono + PATIENCE_MIN))
-        {
-            Phase::Asking(connect) => Ok(connect),
-            _ => Connect::inquiry(&self.config, handle, leader, now).map(Box::new),
+        let connect = match self.asking.take() {
+            Some(connect) => Ok(connect),
+            None => Connect::inquiry(&self.config, handle, leader, now).map(Box::new),
         };
         let credentials = &mut FixedCredentials(Vec::new());
         let context = &mut Context { config: &self.config, handle, credentials };
         match connect.and_then(|connect| connect.poll(context, now)) {
             Ok(Progress::Connecting(connect, work)) => {
-                self.phase = Phase::Asking(connect);
+                self.asking = Some(connect);
                 (work, None)
             }
             Ok(Progress::Refused(refusal)) => {
-                self.phase = Phase::Idle;
+                self.delivery.on_needless_inquiry(now.mono);
                 self.patience.on_needless_inquiry();
                 (Work::done(1), Some(refusal))
             }
-            Ok(Progress::Open(_)) | Err(_) => (Work::done(1), None),
+            Ok(Progress::Open(_)) | Err(_) => {
+                self.retry_at = now.mono + PATIENCE_MIN;
+                (Work::done(1), None)
+            }
         }
     }
 }
