@@ -123,7 +123,7 @@ impl Sender {
             }
             SenderCommand::AddPublication(id, publication) => {
                 if let Some(endpoint) = self.endpoint(id) {
-                    endpoint.publications.push(*publication);
+                    endpoint.add_publication(*publication, now);
                 }
             }
             SenderCommand::RemovePublication { endpoint: id, registration_id } => {

@@ -172,6 +172,9 @@ fn send_error(to: Option<SocketAddr>, error: &std::io::Error) -> String {
     }
 }
 
+/// See [`SendEndpoint::add_publication`].
+const RECONNECT_SILENCE: Nanos = Nanos::from_millis(500);
+
 /// A send endpoint, which the sender agent owns.
 pub(crate) struct SendEndpoint {
     pub(crate) id: EndpointId,
@@ -186,7 +189,7 @@ pub(crate) struct SendEndpoint {
     /// The channel's `endpoint=` if its host is a name, whose address may change.
     name: Option<String>,
     /// When the last valid status message arrived, or `name` was last resolved. If neither has
-    /// happened at the first check for silent receivers, that check stores its own time here.
+    /// happened, when the first publication was added.
     last_status: Option<Nanos>,
     /// The value of [`Socket::refused_segments`] at the last call of `on_timer`: how often the
     /// local kernel has refused a send with UDP segmentation offload. The system counter
@@ -414,6 +417,19 @@ impl SendEndpoint {
 
     pub(crate) fn wake(&mut self) {
         self.transport.socket.set_dormant(false);
+    }
+
+    /// A connected socket keeps its source address when the host gets another one. So a socket
+    /// whose receiver is silent is connected again, or the new publication would fail too.
+    pub(crate) fn add_publication(&mut self, publication: SenderPublication, now: Nanos) {
+        if let Destinations::Connected { address: Some(address) } = self.transport.destinations
+            && !address.ip().is_multicast()
+            && now - *self.last_status.get_or_insert(now) >= RECONNECT_SILENCE
+            && let Err(error) = self.transport.socket.connect(address)
+        {
+            self.transport.error = Some(format!("cannot connect to {address}: {error}"));
+        }
+        self.publications.push(publication);
     }
 
     pub(crate) fn add_destination(&mut self, destination: Destination, now: Nanos) {
