@@ -29,6 +29,9 @@ const INTERNAL: &[&str] = &[
     // Between the container, the runner of typed services and the derive macros.
     "coracle_cluster_service::managed",
     "coracle_typed::Stored",
+    // Between the clients of a cluster, and the simulation tests.
+    "coracle_cluster_client::session_loop",
+    "coracle_connection::agent",
 ];
 
 /// Prints each change that can keep a program from compiling.

@@ -2,7 +2,7 @@
 
 use std::ffi::{CStr, c_int, c_void};
 
-use coracle::{ClusterConnection, FeedError, FeedPlace};
+use connection::{ClusterConnection, FeedError, FeedPlace};
 
 use crate::result::{NOTHING, OK, catch_errors};
 use crate::{required, usable};

@@ -15,8 +15,8 @@ use std::ffi::{CStr, c_char, c_int};
 use std::mem::MaybeUninit;
 use std::time::Duration;
 
-use coracle::connection::Received;
-use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
+use connection::Received;
+use connection::{ClusterConnection, ConnectOptions, ConnectionError};
 
 pub use feed::{CEvent, coracle_read_feed};
 pub use received::CReceived;

@@ -2,7 +2,7 @@
 
 use std::{mem, ptr};
 
-use coracle::connection::Received;
+use connection::Received;
 
 // Values of the field `kind`, as in the header file.
 const ANSWER: i32 = 1;

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::ffi::{CString, c_char, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use coracle::{ConnectionError, FeedError};
+use connection::{ConnectionError, FeedError};
 
 pub(crate) const OK: c_int = 0;
 pub(crate) const NOTHING: c_int = 1;

@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::connect::{Connect, Context, Progress};
 use crate::credentials::Credentials;
 use crate::egress::EgressEvent;
+use crate::endpoints::AnnouncedEndpoints;
 use crate::error::{OfferError, SessionError};
 use crate::ingress_claim::IngressClaim;
 use crate::session::{PARTS_MAX, Session};
@@ -31,6 +32,7 @@ pub struct ClusterClient {
     config: Config,
     credentials: Box<dyn Credentials>,
     transport: Transport,
+    announced: AnnouncedEndpoints,
     phase: Phase,
 }
 
@@ -54,7 +56,15 @@ impl ClusterClient {
     ) -> Self {
         let transport = transport.into();
         let phase = start_connecting(&config, transport.handle(), now);
-        Self { config, credentials, transport, phase }
+        Self { config, credentials, transport, announced: AnnouncedEndpoints::default(), phase }
+    }
+
+    /// Shares what this client learns of the members' endpoints. Call it before the first pass.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sharing(mut self, announced: &AnnouncedEndpoints) -> Self {
+        self.announced = announced.clone();
+        self
     }
 
     /// One pass: opens the session or keeps it open. Also runs a pass of the media driver's client,
@@ -95,6 +105,7 @@ impl ClusterClient {
                     config: &self.config,
                     handle: self.transport.handle(),
                     credentials: &mut *self.credentials,
+                    announced: &self.announced,
                 };
                 let progress = connect.poll(&mut context, now);
                 match progress {
@@ -333,7 +344,7 @@ impl ClusterClient {
         self.open_session().map(Session::leader_member_id)
     }
 
-    fn open_session(&self) -> Option<&Session> {
+    pub(crate) fn open_session(&self) -> Option<&Session> {
         match &self.phase {
             Phase::Open(session) => Some(session),
             Phase::Connecting(_) | Phase::Closed(_) => None,

@@ -28,7 +28,7 @@ use wire::uri::{ChannelUri, key};
 use crate::config::Config;
 use crate::credentials::Credentials;
 use crate::egress::{Answer, decode_answer, poll_images};
-use crate::endpoints::parse_endpoints;
+use crate::endpoints::{AnnouncedEndpoints, parse_endpoints};
 use crate::error::SessionError;
 use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::{Ingress, Route, describe_routes};
@@ -55,6 +55,7 @@ pub(crate) struct Context<'a> {
     pub(crate) config: &'a Config,
     pub(crate) handle: &'a Handle,
     pub(crate) credentials: &'a mut dyn Credentials,
+    pub(crate) announced: &'a AnnouncedEndpoints,
 }
 
 /// A session that is being opened.
@@ -74,6 +75,8 @@ pub(crate) struct Connect {
     /// When the next member in turn is asked, and the route at which the search for it begins.
     next_request_at: Nanos,
     next_route: usize,
+    /// When members that are not connected are tried at their announced endpoints too.
+    widens_at: Nanos,
 }
 
 /// State of the egress subscription.
@@ -130,6 +133,7 @@ impl Connect {
             leader: None,
             next_request_at: now.mono,
             next_route: 0,
+            widens_at: now.mono + ASK_INTERVAL,
         })
     }
 
@@ -154,6 +158,14 @@ impl Connect {
         now: Now,
     ) -> Result<Progress, SessionError> {
         let mut done = self.poll_egress(context, now)?;
+        if now.mono >= self.widens_at {
+            self.widens_at = Nanos::MAX;
+            if self.routes.iter_mut().any(|route| route.connected_publication().is_none()) {
+                let members = context.announced.members();
+                self.ingress.add_missing_routes(context.handle, &members, &mut self.routes);
+                done += 1;
+            }
+        }
         for route in &mut self.routes {
             done += usize::from(route.poll(&self.ingress, context.handle, now));
         }
@@ -166,7 +178,11 @@ impl Connect {
         if now.mono >= deadline {
             return Err(self.timeout_error(context.config, now));
         }
-        let due = self.routes.iter().map(Route::next_deadline).fold(deadline, Nanos::min);
+        let due = self
+            .routes
+            .iter()
+            .map(Route::next_deadline)
+            .fold(deadline.min(self.widens_at), Nanos::min);
         let due = match self.egress {
             Egress::RetryAt(at) => due.min(at),
             Egress::Pending(_) | Egress::Open(_) => due,
@@ -308,9 +324,10 @@ impl Connect {
                     allows_batches,
                     image,
                 };
-                return Ok((*self).open(opened, request.route, context.config, now));
+                return Ok((*self).open(opened, request.route, context, now));
             }
             Answer::Redirect { leadership_term_id, leader_member_id, endpoints } => {
+                context.announced.learn(endpoints.as_bytes());
                 self.redirect((leader_member_id, leadership_term_id), &endpoints, context, now);
             }
             Answer::Refused { leadership_term_id, detail } => {
@@ -371,13 +388,19 @@ impl Connect {
     }
 
     /// Creates the session that the leader has opened, and closes the routes to other members.
-    fn open(mut self, opened: SessionOpened, route: usize, config: &Config, now: Now) -> Progress {
+    fn open(
+        mut self,
+        opened: SessionOpened,
+        route: usize,
+        context: &Context<'_>,
+        now: Now,
+    ) -> Progress {
         let publication = self.routes.swap_remove(route).into_publication();
         let Egress::Open(egress) = self.egress else {
             unreachable!("the egress subscription is open");
         };
         let session =
-            Session::new(opened, config, self.ingress, publication, *egress, self.assembler, now);
+            Session::new(opened, context, self.ingress, publication, *egress, self.assembler, now);
         Progress::Open(Box::new(session))
     }
 

@@ -4,6 +4,7 @@ use client::{Action, CorrelationId, FragmentAssembler, Subscription};
 use wire::cluster::egress::{AdminResponseCode, Egress, EventCode};
 use wire::cluster::identity::LogIdentity;
 use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::query::MembersMoved;
 use wire::cluster::transfer::TransferNotice;
 use wire::message::Message as _;
 use wire::numbered::attachment::ATTACH_DETAIL;
@@ -50,6 +51,8 @@ pub(crate) enum SessionUpdate<'a> {
     Closed { detail: &'a [u8] },
     /// The leader is transferring its leadership, or has abandoned the transfer.
     Transfer(TransferNotice),
+    /// A machine was replaced.
+    MembersMoved { endpoints: &'a [u8] },
     /// The message is for another session, has an unknown type, or changes nothing.
     Ignored,
 }
@@ -112,7 +115,13 @@ fn decode_other(message: &[u8], session_id: i64, leadership_term_id: i64) -> Ses
             {
                 SessionUpdate::Transfer(notice)
             }
-            Ok(_) | Err(_) => SessionUpdate::Ignored,
+            Ok(_) => SessionUpdate::Ignored,
+            Err(_) => match MembersMoved::decode(message) {
+                Ok(moved) if moved.cluster_session_id == session_id => {
+                    SessionUpdate::MembersMoved { endpoints: moved.ingress_endpoints }
+                }
+                Ok(_) | Err(_) => SessionUpdate::Ignored,
+            },
         },
         Ok(_) | Err(_) => SessionUpdate::Ignored,
     }

@@ -1,5 +1,7 @@
 //! The list of member endpoints: `id=host:port,id=host:port`.
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 /// The ingress endpoint of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberEndpoint {
@@ -36,6 +38,28 @@ fn parse_one(part: &str) -> Result<MemberEndpoint, EndpointsError> {
         return Err(invalid());
     }
     Ok(MemberEndpoint { member_id, endpoint: endpoint.to_string() })
+}
+
+/// The ingress endpoints that the cluster has announced last. Clones share them, so that sessions
+/// and queries learn from each other.
+///
+/// They supplement the configured endpoints, and never replace them: the client may be unable to
+/// reach a member by the name that the other members use.
+#[derive(Clone, Debug, Default)]
+pub struct AnnouncedEndpoints(Arc<Mutex<Arc<[MemberEndpoint]>>>);
+
+impl AnnouncedEndpoints {
+    /// Returns the first endpoint of the list. Ignores a list that is empty or invalid.
+    pub(crate) fn learn(&self, list: &[u8]) -> Option<MemberEndpoint> {
+        let members = parse_endpoints(str::from_utf8(list).ok()?).ok()?;
+        let first = members.first()?.clone();
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = members.into();
+        Some(first)
+    }
+
+    pub(crate) fn members(&self) -> Arc<[MemberEndpoint]> {
+        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
 }
 
 #[cfg(test)]

@@ -10,11 +10,9 @@ use wire::numbered::{MARKED_HEADER_LENGTH, NOT_NUMBERED};
 
 use crate::client::ClusterClient;
 use crate::egress::EgressEvent;
-use crate::error::{OfferError, SessionError};
+use crate::error::SessionError;
 use crate::numbered::{Answer, Earlier, Numbered, SubmitError, TooLongAnswer, WindowFull};
-
-/// Time until messages that could not be sent, for example under back pressure, are offered again.
-const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
+use crate::session_loop::{LimitLowered, Messages, SessionLoop};
 
 /// Options of [`ExactlyOnce`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +24,8 @@ pub struct ExactlyOnceOptions {
     /// How many messages may wait for answers. Not more than `DeduplicationLimits::window` of the
     /// service.
     pub window: usize,
-    /// Time until a message without an answer is sent again.
+    /// Time until a message without an answer is sent again, counted from when the answers have
+    /// stopped. It doubles twice while repetitions bring no answer.
     pub resend_after: Nanos,
     /// Time between the loss of a session and the request for a new one.
     pub reconnect_after: Nanos,
@@ -109,18 +108,9 @@ pub enum ExactlyOnceEvent<'a> {
 ///
 /// The service must use `Deduplication`, of the crate `cluster-service`.
 pub struct ExactlyOnce {
-    cluster: ClusterClient,
-    numbered: Numbered,
+    sessions: SessionLoop,
+    outgoing: Outgoing,
     window: usize,
-    reconnect_after: Nanos,
-    /// When to request the next session; `None` while a session is open or being opened.
-    reconnect_at: Option<Nanos>,
-    /// Id of the session and of the leadership term in which messages were sent last.
-    last_session_and_term: Option<(i64, i64)>,
-    /// The longest payload in bytes that could be sent in the last session.
-    payload_length_max: Option<usize>,
-    /// Messages that were discarded as too long and not reported yet: their numbers and errors.
-    discarded: VecDeque<(i64, ExactlyOnceError)>,
     /// How many messages [`ExactlyOnce::submit`] did not add to the window because they were too
     /// long.
     submitted_too_long: i64,
@@ -140,14 +130,13 @@ impl ExactlyOnce {
     pub fn new(cluster: ClusterClient, options: ExactlyOnceOptions) -> Self {
         let ExactlyOnceOptions { client, window, resend_after, reconnect_after } = options;
         Self {
-            cluster,
-            numbered: Numbered::new(client, window, resend_after),
+            sessions: SessionLoop::new(cluster, reconnect_after),
+            outgoing: Outgoing {
+                numbered: Numbered::new(client, window, resend_after),
+                payload_length_max: None,
+                discarded: VecDeque::new(),
+            },
             window,
-            reconnect_after,
-            reconnect_at: None,
-            last_session_and_term: None,
-            payload_length_max: None,
-            discarded: VecDeque::new(),
             submitted_too_long: 0,
             last_discarded: None,
             last_error: None,
@@ -175,14 +164,14 @@ impl ExactlyOnce {
                 ExactlyOnceError::MessageTooLong { length, max }
             }
         };
-        let waiting = self.numbered.waiting() + self.discarded.len();
+        let waiting = self.outgoing.numbered.waiting() + self.outgoing.discarded.len();
         if waiting >= self.window {
             return Err(WindowFull(waiting));
         }
         // The service counts only messages that are sent, so this message must not use up one of
         // the positive numbers.
         self.submitted_too_long += 1;
-        self.discarded.push_back((-self.submitted_too_long, error));
+        self.outgoing.discarded.push_back((-self.submitted_too_long, error));
         Ok(-self.submitted_too_long)
     }
 
@@ -196,14 +185,14 @@ impl ExactlyOnce {
             Some(max) if payload.len() > max => {
                 Err(SubmitError::MessageTooLong { length: payload.len(), max })
             }
-            _ => Ok(self.numbered.submit(payload)?),
+            _ => Ok(self.outgoing.numbered.submit(payload)?),
         }
     }
 
     /// The longest message that can be sent, in bytes; `None` until the first session is open.
     #[must_use]
     pub fn longest_message(&self) -> Option<usize> {
-        longest_payload(&self.cluster).or(self.payload_length_max)
+        longest_payload(&self.sessions.cluster).or(self.outgoing.payload_length_max)
     }
 
     /// One pass: keeps a session open and sends messages that are due.
@@ -220,23 +209,21 @@ impl ExactlyOnce {
         if let Some(error) = self.terminal_error.clone() {
             return Err(self.pop_discarded().unwrap_or(error));
         }
-        let work = match self.cluster.do_work(now) {
-            Ok(work) => work,
-            Err(error) if is_permanent(&error) => {
-                return self.end(ExactlyOnceError::Session(error));
-            }
-            Err(error) => self.on_session_lost(error, now),
-        };
-        let sent = self.send(now)?;
-        match self.pop_discarded() {
-            Some(error) => Err(error),
-            None => Ok(work.and(Work::done(sent)).due(self.next_resend(now))),
-        }
+        let work = self.sessions.keep_open(now, |error| {
+            self.sessions_lost += 1;
+            self.last_error = Some(error);
+        });
+        let work = work.or_else(|error| self.end(ExactlyOnceError::Session(error)))?;
+        let sent = self.sessions.send(&mut self.outgoing, now);
+        let sent = sent.or_else(|LimitLowered { length, max }| {
+            self.end(ExactlyOnceError::MessageTooLong { length, max })
+        })?;
+        self.pop_discarded().map_or_else(|| Ok(work.and(sent)), Err)
     }
 
     /// Returns the error for the next message that was discarded and is not reported yet.
     fn pop_discarded(&mut self) -> Option<ExactlyOnceError> {
-        let (number, error) = self.discarded.pop_front()?;
+        let (number, error) = self.outgoing.discarded.pop_front()?;
         self.last_discarded = Some(number);
         Some(error)
     }
@@ -244,85 +231,6 @@ impl ExactlyOnce {
     fn end<T>(&mut self, error: ExactlyOnceError) -> Result<T, ExactlyOnceError> {
         self.terminal_error = Some(error.clone());
         Err(error)
-    }
-
-    /// Requests a new session once [`ExactlyOnceOptions::reconnect_after`] has passed since the
-    /// loss.
-    fn on_session_lost(&mut self, error: SessionError, now: Now) -> Work {
-        let at = *self.reconnect_at.get_or_insert_with(|| {
-            self.sessions_lost += 1;
-            now.mono + self.reconnect_after
-        });
-        self.last_error = Some(error);
-        if now.mono < at {
-            return Work::NONE.due(at);
-        }
-        self.reconnect_at = None;
-        self.cluster.reconnect(now);
-        Work::done(1)
-    }
-
-    /// Sends the messages that are due; returns how many. In a new session or a new leadership
-    /// term, all messages without answers are due. If one of them is too long for the term buffers
-    /// of the ingress, opens a new session with longer term buffers.
-    fn send(&mut self, now: Now) -> Result<usize, ExactlyOnceError> {
-        if !self.cluster.is_connected() {
-            return Ok(0);
-        }
-        let session_and_term = self.cluster.session_id().zip(self.cluster.leadership_term_id());
-        if session_and_term != self.last_session_and_term {
-            self.last_session_and_term = session_and_term;
-            self.numbered.on_new_leader();
-            self.numbered.attach_to(self.cluster.attachable_session_id());
-            self.numbered.allow_batches(self.cluster.allows_batches());
-            self.discard_too_long();
-        }
-        let cluster = &mut self.cluster;
-        let mut too_long = None;
-        let sent = self.numbered.poll_send(now.mono, |message| match cluster.offer(message) {
-            Ok(()) => true,
-            Err(OfferError::MessageTooLong { length, max }) => {
-                too_long = Some((length, max));
-                false
-            }
-            Err(_) => false,
-        });
-        let Some((length, max)) = too_long else { return Ok(sent) };
-        // The message was accepted when the limit was higher, for example because an earlier driver
-        // had longer term buffers. It cannot be discarded any more: it may have been executed, or
-        // the application may have stored the numbers of later messages.
-        if self.cluster.reconnect_with_longer_terms(length, now) {
-            // Counts the request for a new session as work, so that the next pass follows at once.
-            return Ok(sent + 1);
-        }
-        self.end(ExactlyOnceError::MessageTooLong { length, max })
-    }
-
-    /// Discards messages that are too long and were submitted before the length limit was known.
-    ///
-    /// Discards nothing once [`ExactlyOnce::epoch`] is positive, because the application may have
-    /// stored that epoch and the numbers of its messages. After a restart, the application compares
-    /// these numbers with the service's count. The service does not count a message that was
-    /// discarded, so the comparison would be wrong for all later messages.
-    fn discard_too_long(&mut self) {
-        self.payload_length_max = longest_payload(&self.cluster);
-        let Some(max) = self.payload_length_max else { return };
-        if self.numbered.epoch().is_some_and(|epoch| epoch > 0) {
-            return;
-        }
-        while let Some((number, length)) = self.numbered.discard_longer_than(max) {
-            self.discarded.push_back((number, ExactlyOnceError::MessageTooLong { length, max }));
-        }
-    }
-
-    /// When the next message is due; [`Nanos::MAX`] while no leader is connected.
-    fn next_resend(&self, now: Now) -> Nanos {
-        if !self.cluster.is_connected() {
-            return Nanos::MAX;
-        }
-        let unsent =
-            if self.numbered.has_unsent() { now.mono + BACK_PRESSURE_INTERVAL } else { Nanos::MAX };
-        self.numbered.next_deadline().min(unsent)
     }
 
     /// Calls `on_answer` with the number of each message and its first answer. Returns the number
@@ -358,9 +266,9 @@ impl ExactlyOnce {
         if let Some(error) = &self.terminal_error {
             return Err(error.clone());
         }
-        let numbered = &mut self.numbered;
+        let numbered = &mut self.outgoing.numbered;
         let mut forgotten = None;
-        let done = self.cluster.poll(limit, now, |event| match event {
+        let done = self.sessions.cluster.poll(limit, now, |event| match event {
             EgressEvent::Message { timestamp, payload } => match numbered.on_message(payload) {
                 Answer::Executed { number, payload } => {
                     on_event(ExactlyOnceEvent::Answer { number, payload });
@@ -385,7 +293,7 @@ impl ExactlyOnce {
 
     /// Call this after each poll: see [`Numbered::take_too_long_answer`].
     pub fn take_too_long_answer(&mut self) -> Option<TooLongAnswer> {
-        self.numbered.take_too_long_answer()
+        self.outgoing.numbered.take_too_long_answer()
     }
 
     /// Continues with another session, and sends all messages without answers again. This is
@@ -405,30 +313,27 @@ impl ExactlyOnce {
         if self.terminal_error.as_ref().is_some_and(is_repairable) {
             self.terminal_error = None;
         }
-        self.reconnect_at = None;
-        // Sessions of another cluster may have the same ids.
-        self.last_session_and_term = None;
-        std::mem::replace(&mut self.cluster, cluster)
+        self.sessions.replace_cluster(cluster)
     }
 
     /// The epoch in which this process sends: see [`Numbered::epoch`].
     #[must_use]
     pub const fn epoch(&self) -> Option<i64> {
-        self.numbered.epoch()
+        self.outgoing.numbered.epoch()
     }
 
     /// Which messages of an earlier process with the client's name were executed: see
     /// [`Numbered::earlier`].
     #[must_use]
     pub const fn earlier(&self) -> Option<Earlier> {
-        self.numbered.earlier()
+        self.outgoing.numbered.earlier()
     }
 
     /// Whether the service has reported that a later process uses the client's name: see
     /// [`Numbered::is_superseded`].
     #[must_use]
     pub const fn is_superseded(&self) -> bool {
-        self.numbered.is_superseded()
+        self.outgoing.numbered.is_superseded()
     }
 
     /// The number of the last message that [`ExactlyOnce::do_work`] reported as too long and
@@ -447,20 +352,20 @@ impl ExactlyOnce {
 
     /// The messages without an answer, by number.
     pub fn unanswered(&self) -> impl Iterator<Item = (i64, &[u8])> {
-        self.numbered.unanswered()
+        self.outgoing.numbered.unanswered()
     }
 
     /// How many messages are in the window: the oldest message without an answer and all later
     /// ones.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.numbered.waiting()
+        self.outgoing.numbered.waiting()
     }
 
     /// How many messages were sent to the current leader and still wait for an answer.
     #[must_use]
     pub fn in_flight(&self) -> usize {
-        self.numbered.in_flight()
+        self.outgoing.numbered.in_flight()
     }
 
     /// How many sessions were lost or could not be opened so far.
@@ -478,13 +383,13 @@ impl ExactlyOnce {
     /// The current session.
     #[must_use]
     pub const fn cluster(&self) -> &ClusterClient {
-        &self.cluster
+        &self.sessions.cluster
     }
 
     /// The current session, for messages without numbers, such as those of a
     /// [`ReportReceiver`](crate::reports::ReportReceiver). Do not poll it: answers would be lost.
     pub const fn cluster_mut(&mut self) -> &mut ClusterClient {
-        &mut self.cluster
+        &mut self.sessions.cluster
     }
 
     /// How many messages of this client the service has refused because they have no number.
@@ -497,7 +402,39 @@ impl ExactlyOnce {
     /// Returns the current session, so that the caller can close it or continue to use it.
     #[must_use]
     pub fn into_cluster(self) -> ClusterClient {
-        self.cluster
+        self.sessions.cluster
+    }
+}
+
+struct Outgoing {
+    numbered: Numbered,
+    /// The longest payload in bytes that could be sent in the last session.
+    payload_length_max: Option<usize>,
+    /// Messages that were discarded as too long and not reported yet: their numbers and errors.
+    discarded: VecDeque<(i64, ExactlyOnceError)>,
+}
+
+impl Messages for Outgoing {
+    /// Discards messages that are too long and were submitted before the length limit was known.
+    ///
+    /// Discards nothing once [`ExactlyOnce::epoch`] is positive, because the application may have
+    /// stored that epoch and the numbers of its messages. After a restart, the application compares
+    /// these numbers with the service's count. The service does not count a message that was
+    /// discarded, so the comparison would be wrong for all later messages.
+    fn on_new_leader(&mut self, cluster: &ClusterClient, is_new_session: bool) {
+        Messages::on_new_leader(&mut self.numbered, cluster, is_new_session);
+        self.payload_length_max = longest_payload(cluster);
+        let Some(max) = self.payload_length_max else { return };
+        if self.numbered.epoch().is_some_and(|epoch| epoch > 0) {
+            return;
+        }
+        while let Some((number, length)) = self.numbered.discard_longer_than(max) {
+            self.discarded.push_back((number, ExactlyOnceError::MessageTooLong { length, max }));
+        }
+    }
+
+    fn send_due(&mut self, now: Nanos, offer: impl FnMut(&[u8]) -> bool) -> Work {
+        self.numbered.send_due(now, offer)
     }
 }
 
@@ -505,22 +442,4 @@ impl ExactlyOnce {
 /// of numbered messages. `None` while no leader is connected.
 fn longest_payload(cluster: &ClusterClient) -> Option<usize> {
     Some(cluster.longest_message()?.saturating_sub(MARKED_HEADER_LENGTH))
-}
-
-/// Whether a new session would end with the same error.
-fn is_permanent(error: &SessionError) -> bool {
-    match error {
-        SessionError::AuthenticationRejected { .. }
-        | SessionError::Endpoints { .. }
-        | SessionError::Channel { .. }
-        | SessionError::Client(_)
-        | SessionError::Closed => true,
-        SessionError::ConnectTimeout { .. }
-        | SessionError::Refused { .. }
-        | SessionError::Egress(_)
-        | SessionError::NewLeaderTimeout { .. }
-        | SessionError::NewLeaderUnreachable { .. }
-        | SessionError::ClosedByCluster { .. }
-        | SessionError::PositionsUsedUp => false,
-    }
 }

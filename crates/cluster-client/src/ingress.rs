@@ -92,6 +92,25 @@ impl Ingress {
         }))
     }
 
+    /// Adds a route to each of `members` that no route reaches, unless one has its endpoint.
+    pub(crate) fn add_missing_routes(
+        &self,
+        handle: &Handle,
+        members: &[MemberEndpoint],
+        routes: &mut Vec<Route>,
+    ) {
+        for member in members.iter().filter(|_| self.has_endpoints) {
+            let is_known = routes.iter_mut().any(|route| {
+                route.endpoint == member.endpoint
+                    || route.member_id == member.member_id
+                        && route.connected_publication().is_some()
+            });
+            if !is_known {
+                routes.push(self.route(handle, Some(member)));
+            }
+        }
+    }
+
     /// `None` without configured endpoints.
     fn leader_endpoint(
         &self,
@@ -157,12 +176,6 @@ impl Route {
         if self.endpoint != member.endpoint {
             *self = ingress.route(handle, Some(member));
         }
-    }
-
-    /// Closes the publication, and requests a new one.
-    pub(crate) fn replace_publication(&mut self, ingress: &Ingress, handle: &Handle) {
-        let pending = handle.add_exclusive_publication(&self.channel, ingress.stream_id);
-        self.state = PublicationState::Pending(pending);
     }
 
     /// The publication, if the member or the leader at the end of the route is connected to it.

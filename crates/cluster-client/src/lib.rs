@@ -38,6 +38,8 @@ pub mod operator;
 mod query;
 pub mod reports;
 mod session;
+#[doc(hidden)]
+pub mod session_loop;
 mod transport;
 
 pub use client::ClusterClient;
@@ -56,4 +58,6 @@ pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;
 pub use wire::cluster::identity::LogIdentity;
 #[doc(hidden)]
-pub use {connect::ASK_INTERVAL, session::patience::INGRESS_PATIENCE_MAX};
+pub use {
+    connect::ASK_INTERVAL, endpoints::AnnouncedEndpoints, session::patience::INGRESS_PATIENCE_MAX,
+};

@@ -13,6 +13,7 @@
 //! before. No message is sent until then. The first version of the message format has no epochs.
 
 mod attachment;
+mod resends;
 mod sending;
 mod too_long;
 
@@ -57,6 +58,7 @@ pub struct Numbered {
     last_overdue: i64,
     /// No message is overdue before this time.
     resends_from: Nanos,
+    resends: resends::Resends,
     /// Buffer for a batch; `None` unless the services accept batches.
     batch: Option<Vec<u8>>,
 }
@@ -168,8 +170,16 @@ impl Numbered {
             free_buffers: Vec::new(),
             last_overdue: 0,
             resends_from: Nanos(i64::MIN),
+            resends: resends::Resends::default(),
             batch: None,
         }
+    }
+
+    /// Drops all messages, and goes on in the same session as a new client.
+    #[doc(hidden)]
+    pub fn rename(&mut self, client: i64) {
+        let (session_id, batch) = (self.session_id, self.batch.take());
+        *self = Self { session_id, batch, ..Self::new(client, self.window, self.resend_after) };
     }
 
     /// Adds a message to the window, to be sent by [`Numbered::poll_send`]. Returns its number: the

@@ -5,6 +5,7 @@
 //! query changes nothing, so the client repeats it at another member if the answer is late. Every
 //! answer is linearizable, so the client uses the first one that arrives.
 
+mod location;
 mod member;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,14 +13,15 @@ use std::collections::{BTreeMap, VecDeque};
 use client::{FragmentAssembler, ImageEvent, Pending, Subscription};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::{
-    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, QueryResponse, TERM_LENGTH, ToQueryClient,
-    encode_into,
+    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, QueryResponse, SessionStatus, TERM_LENGTH,
+    ToQueryClient, encode_into,
 };
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use crate::config::Config;
 use crate::credentials::Credentials;
+use crate::endpoints::AnnouncedEndpoints;
 use crate::error::SessionError;
 use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::Ingress;
@@ -120,6 +122,9 @@ enum ResponseSubscription {
 /// The queries without a result, and the members to which they are sent.
 struct Router {
     members: Vec<Member>,
+    announced: AnnouncedEndpoints,
+    /// When a member last sent something, or else when the client began to connect.
+    heard_at: Nanos,
     /// Index of the member that got the last query.
     last_member: usize,
     queries: BTreeMap<i64, OpenQuery>,
@@ -152,7 +157,8 @@ enum Attempt {
 
 impl QueryClient {
     /// Begins to connect to all members in `config.ingress_endpoints`. To read from certain members
-    /// only, list only those. Queries can be submitted at once.
+    /// only, list only those. The client follows a member to a new machine if another listed member
+    /// announces it. Queries can be submitted at once.
     ///
     /// # Errors
     /// A channel or the list of endpoints is invalid.
@@ -180,6 +186,8 @@ impl QueryClient {
         );
         let router = Router {
             members: members.collect(),
+            announced: AnnouncedEndpoints::default(),
+            heard_at: now.mono,
             last_member: 0,
             queries: BTreeMap::new(),
             unsent: VecDeque::new(),
@@ -189,6 +197,21 @@ impl QueryClient {
         };
         let assembler = FragmentAssembler::new();
         Ok(Self { options, transport, credentials, ingress, responses, assembler, router })
+    }
+
+    /// Shares what this client learns of the members' endpoints. Call it before the first pass.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sharing(mut self, announced: &AnnouncedEndpoints) -> Self {
+        self.router.announced = announced.clone();
+        self
+    }
+
+    /// When a member last sent something, or else when the client began to connect.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn heard_at(&self) -> Nanos {
+        self.router.heard_at
     }
 
     /// Queues a query, and returns the id with which [`QueryClient::poll`] reports its result. If
@@ -285,6 +308,9 @@ impl QueryClient {
             }
         }
         if now.mono >= router.next_check {
+            if !router.members.iter().all(Member::is_open) {
+                router.follow_members(now.mono);
+            }
             router.check_queries(options, now.mono, &mut on_result);
         }
         work = work.and(Work::done(router.send(options, now.mono)));
@@ -301,12 +327,19 @@ impl Router {
         now: Now,
         on_result: &mut impl FnMut(i64, Result<QueryAnswer<'_>, QueryFailure>),
     ) {
+        self.heard_at = now.mono;
         let find = |id| self.members.iter().position(|member| member.session_id() == id);
         match ToQueryClient::decode(message) {
             Ok(Some(ToQueryClient::QuerySessionEvent(event))) => {
                 let Some(index) = find(event.session_id) else { return };
                 self.members[index].on_event(&event, credentials, now.mono);
                 self.set_role(index, event.is_leader);
+                if event.status == SessionStatus::Open
+                    && let Some(sender) = self.announced.learn(event.detail)
+                {
+                    self.members[index].identify(sender);
+                    self.follow_members(now.mono);
+                }
             }
             Ok(Some(ToQueryClient::QueryResponse(response))) => {
                 let Some(index) = find(response.session_id) else { return };
@@ -318,6 +351,11 @@ impl Router {
             }
             Ok(None) | Err(_) => {}
         }
+    }
+
+    fn follow_members(&mut self, now: Nanos) {
+        let announced = self.announced.members();
+        self.members.iter_mut().for_each(|member| member.follow(&announced, now));
     }
 
     /// Stores the role that a member has reported. If it is the leader, marks all other members as

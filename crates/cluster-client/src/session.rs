@@ -18,6 +18,7 @@
 
 mod delivery;
 mod inquiry;
+mod keep_alive;
 pub(crate) mod patience;
 mod pause;
 
@@ -26,19 +27,19 @@ use client::{
 };
 use runtime::{Nanos, Now, Work};
 use wire::cluster::ingress::{
-    AdminRequest, AdminRequestType, SESSION_HEADER_LENGTH, SessionCloseRequest, SessionKeepAlive,
+    AdminRequest, AdminRequestType, SESSION_HEADER_LENGTH, SessionCloseRequest,
     SessionMessageHeader,
 };
 use wire::cluster::transfer::TransferNotice;
-use wire::message::Message;
 
-use crate::config::Config;
-use crate::connect::encode;
+use crate::connect::{Context, encode};
 use crate::egress::{EgressEvent, SessionUpdate, decode_update, lossy_text, poll_images};
+use crate::endpoints::AnnouncedEndpoints;
 use crate::error::{OfferError, SessionError};
 use crate::ingress::{Ingress, Route};
 use crate::ingress_claim::IngressClaim;
 use inquiry::Inquiry;
+use keep_alive::encode_keep_alive;
 
 /// Assumed leader heartbeat timeout if the cluster does not report its own: Aeron's default.
 const LEADER_HEARTBEAT_TIMEOUT: Nanos = Nanos::from_secs(10);
@@ -84,6 +85,7 @@ pub(crate) struct Session {
     /// message.
     header: Header,
     ingress: Ingress,
+    announced: AnnouncedEndpoints,
     egress: Subscription,
     /// The egress image of the current leader. If it ends, the session waits for a new leader. The
     /// end of any other image, such as that of an earlier leader, has no effect.
@@ -148,7 +150,7 @@ enum DeferredEvent {
 impl Session {
     pub(crate) fn new(
         opened: SessionOpened,
-        config: &Config,
+        &Context { config, announced, .. }: &Context<'_>,
         ingress: Ingress,
         publication: Option<ExclusivePublication>,
         egress: Subscription,
@@ -170,6 +172,7 @@ impl Session {
             leader_member_id: opened.leader_member_id,
             header: session_header(id, leadership_term_id),
             ingress,
+            announced: announced.clone(),
             egress,
             image: opened.image,
             assembler,
@@ -186,7 +189,7 @@ impl Session {
             allows_batches: opened.allows_batches,
             unsent_ack: None,
             is_pause_requested: false,
-            inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config))),
+            inquiry: opened.longest_message.map(|_| Box::new(Inquiry::new(config, announced))),
             has_offered: false,
             expects_message: false,
             drained_at: now.mono,
@@ -300,28 +303,6 @@ impl Session {
             return Err(SessionError::NewLeaderUnreachable { waited, tried });
         }
         Ok(Work::done(done).due(deadline.min(route.next_deadline())))
-    }
-
-    /// Sends a keep-alive if one is due; returns the number of messages sent.
-    fn keep_alive(&mut self, now: Now) -> usize {
-        if now.mono < self.next_keep_alive {
-            return 0;
-        }
-        let (State::Connected(publication) | State::Paused(publication)) = &mut self.state else {
-            return 0;
-        };
-        match publication.offer(&encode_keep_alive(self.leadership_term_id, self.id)) {
-            Ok(_) => {
-                self.next_keep_alive = next_keep_alive(self.keep_alive_interval, now);
-                1
-            }
-            Err(error) => {
-                // A deadline in the past would keep the caller's thread from sleeping.
-                self.next_keep_alive = now.mono + Nanos(self.keep_alive_interval.0 / 20);
-                self.on_offer_error(&error);
-                0
-            }
-        }
     }
 
     /// Offers the session's header and the parts as one message. The lengths in
@@ -503,6 +484,7 @@ impl Session {
                     has_handler_stopped = matches!(action, Action::Abort | Action::Break);
                 }
                 SessionUpdate::Ignored => {}
+                SessionUpdate::MembersMoved { endpoints } => _ = self.announced.learn(endpoints),
                 SessionUpdate::Transfer(notice) => {
                     deferred = Some((image, DeferredEvent::Transfer(notice)));
                 }
@@ -553,6 +535,10 @@ impl Session {
         else {
             return;
         };
+        // Within its term, a leader names a wrong endpoint on purpose to make a client pause.
+        if leadership_term_id > self.leadership_term_id {
+            self.announced.learn(endpoints.as_bytes());
+        }
         self.leadership_term_id = leadership_term_id;
         self.leader_member_id = leader_member_id;
         self.header = session_header(self.id, leadership_term_id);
@@ -583,17 +569,4 @@ impl Session {
 fn session_header(id: i64, leadership_term_id: i64) -> Header {
     let header = SessionMessageHeader { leadership_term_id, cluster_session_id: id, timestamp: 0 };
     header.to_bytes()
-}
-
-/// Keep-alives are sent at multiples of a tenth of their interval on the wall clock. Those of
-/// many idle clients then arrive in groups, each of which wakes the leader once.
-fn next_keep_alive(interval: Nanos, now: Now) -> Nanos {
-    now.mono + interval - Nanos(now.epoch.0.rem_euclid((interval.0 / 10).max(1)))
-}
-
-fn encode_keep_alive(leadership_term_id: i64, cluster_session_id: i64) -> [u8; 24] {
-    let mut bytes = [0; 24];
-    let result = SessionKeepAlive { leadership_term_id, cluster_session_id }.encode(&mut bytes);
-    assert!(result.is_ok(), "cannot encode a keep-alive: {result:?}");
-    bytes
 }

@@ -57,38 +57,37 @@
 //!
 //! | feature | adds |
 //! |---|---|
-//! | none (`default-features = false`) | clients of a cluster, and the media driver |
-//! | `node`, the default | services, nodes, archives, backups and the monitor |
+//! | `gateway`, the default | the module `gateway`: HTTP, WebSocket and TLS |
+//! | `node`, the default | nothing: services and nodes are always there |
 //! | `testkit` | the module `testkit`, for `[dev-dependencies]` |
+//!
+//! A program that is only a client can depend on `coracle-connection` instead, which is
+//! [`connection`] alone.
 
 // Layer 7 of ARCHITECTURE.md: the library that programs import.
 
 #![forbid(unsafe_code)]
 
-#[cfg(feature = "node")]
 pub mod backup;
 mod blocking;
-pub mod connection;
 #[cfg(feature = "gateway")]
 pub mod gateway;
 mod inspect;
-#[cfg(feature = "node")]
 pub mod monitor;
-#[cfg(feature = "node")]
 mod options;
 #[cfg(test)]
 mod reference;
-#[cfg(feature = "node")]
 #[doc(hidden)]
 pub mod replay;
 mod run;
-#[cfg(feature = "node")]
 pub mod typed;
 
 pub use blocking::cluster_session::{ClusterSession, ClusterSessionError};
 pub use blocking::wait::Wait;
 #[doc(inline)]
 pub use cluster_client::{FeedError, FeedEvent, FeedPlace};
+#[doc(inline)]
+pub use connection;
 #[doc(inline)]
 pub use connection::{ClusterConnection, ConnectOptions, ConnectionError};
 #[doc(inline)]
@@ -98,7 +97,6 @@ pub use run::driver_threads::{Driver, DriverStartError};
 #[cfg(feature = "testkit")]
 #[doc(inline)]
 pub use service_test as testkit;
-#[cfg(feature = "node")]
 pub use {
     blocking::archive_session::{ArchiveSession, ArchiveSessionError},
     inspect::cluster_control,
@@ -112,13 +110,11 @@ pub use {
 };
 
 // The lower layers, and what only the program `coracle` needs.
-#[cfg(feature = "node")]
 #[doc(hidden)]
 pub use {archive, archive_client, cluster, cluster_service, consensus, node};
 #[doc(hidden)]
 pub use {client, cluster_client, driver, inspect::directory, memory, os, runtime, security, wire};
 
-#[cfg(feature = "node")]
 #[allow(deprecated)] // For programs that use the earlier name.
 #[doc(hidden)]
 pub use options::{
@@ -133,7 +129,6 @@ pub use options::{
 };
 
 /// Everything that is needed to write a service.
-#[cfg(feature = "node")]
 pub mod service {
     pub use cluster_service::cluster::GaugeId;
     pub use cluster_service::snapshot::{InvalidRecord, encode_words, split_words};
@@ -168,7 +163,6 @@ pub mod service {
 /// # }
 /// ```
 pub mod prelude {
-    #[cfg(feature = "node")]
     #[doc(no_inline)]
     pub use crate::service::ClusteredService;
     #[doc(no_inline)]

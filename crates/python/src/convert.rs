@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use coracle::FeedError;
-use coracle::connection::Received;
-use coracle::{ConnectOptions, ConnectionError};
+use connection::FeedError;
+use connection::Received;
+use connection::{ConnectOptions, ConnectionError};
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};

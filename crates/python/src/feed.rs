@@ -1,6 +1,6 @@
 //! What `_feed.py` needs of a place in a feed, which it keeps as text.
 
-use coracle::{FeedError, FeedPlace};
+use connection::{FeedError, FeedPlace};
 use pyo3::prelude::*;
 
 use crate::convert::to_exception;

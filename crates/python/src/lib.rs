@@ -12,8 +12,8 @@ mod operations;
 use std::pin::pin;
 use std::time::Duration;
 
-use coracle::connection::{PendingQuery, block_on};
-use coracle::{ClusterConnection, ConnectionError};
+use connection::{ClusterConnection, ConnectionError};
+use connection::{PendingQuery, block_on};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyDict;
@@ -210,12 +210,12 @@ fn wait<T: Send>(
     timeout: Duration,
 ) -> PyResult<Option<T>> {
     let mut future = pin!(future);
-    let started = coracle::os::clock::now_mono();
+    let started = os::clock::now_mono();
     // Polls once before releasing the GIL, because acquiring the GIL again can take milliseconds.
     let mut result = block_on(future.as_mut(), Duration::ZERO);
     while result.is_none() {
         py.check_signals()?;
-        let elapsed = (coracle::os::clock::now_mono() - started).0.unsigned_abs();
+        let elapsed = (os::clock::now_mono() - started).0.unsigned_abs();
         let remaining = timeout.saturating_sub(Duration::from_nanos(elapsed));
         if remaining.is_zero() {
             break;

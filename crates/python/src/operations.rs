@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
-use coracle::connection::{PendingAnswer, PendingQuery, Received};
-use coracle::{ClusterConnection, ConnectionError};
+use connection::{ClusterConnection, ConnectionError};
+use connection::{PendingAnswer, PendingQuery, Received};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;

@@ -14,8 +14,8 @@ struct Crate {
 
 /// The lowest crates. Tests of all crates above layer 2 may use them.
 const LOWEST: [&str; 3] = ["wire", "memory", "runtime"];
-/// The crates of layers 0 to 6, except `os`.
-const LAYERS_0_TO_6: [&str; 17] = [
+/// The crates of layers 0 to 6 except `os`, and the client that users run.
+const SIMULATED: [&str; 18] = [
     "security",
     "wire",
     "memory",
@@ -33,10 +33,11 @@ const LAYERS_0_TO_6: [&str; 17] = [
     "node",
     "order-book",
     "sim",
+    "connection",
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 32] = [
+const CRATES: [Crate; 33] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -71,7 +72,12 @@ const CRATES: [Crate; 32] = [
     Crate { name: "derive", layer: 6, imports: &[] },
     Crate { name: "typed", layer: 6, imports: &["wire", "runtime", "cluster-service", "derive"] },
     // The first 12 crates of the list are those of layers 0 to 5, except `os` and `sim`.
-    Crate { name: "node", layer: 6, imports: LAYERS_0_TO_6.split_at(12).0 },
+    Crate { name: "node", layer: 6, imports: SIMULATED.split_at(12).0 },
+    Crate {
+        name: "connection",
+        layer: 7,
+        imports: &["wire", "memory", "runtime", "os", "client", "driver", "cluster-client"],
+    },
     Crate {
         name: "service-test",
         layer: 7,
@@ -112,6 +118,7 @@ const CRATES: [Crate; 32] = [
             "node",
             "derive",
             "typed",
+            "connection",
             "service-test",
         ],
     },
@@ -120,15 +127,15 @@ const CRATES: [Crate; 32] = [
         layer: 8,
         imports: &["wire", "memory", "runtime", "sim", "client", "driver", "archive"],
     },
-    Crate { name: "simulation", layer: 8, imports: &LAYERS_0_TO_6 },
+    Crate { name: "simulation", layer: 8, imports: &SIMULATED },
     Crate { name: "model", layer: 8, imports: &["wire", "consensus"] },
     Crate { name: "interop", layer: 8, imports: &["coracle", "sim"] },
     Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "cli", layer: 8, imports: &["coracle", "order-book"] },
-    Crate { name: "c", layer: 8, imports: &["coracle"] },
-    Crate { name: "python", layer: 8, imports: &["coracle"] },
+    Crate { name: "c", layer: 8, imports: &["connection"] },
+    Crate { name: "python", layer: 8, imports: &["os", "connection"] },
     Crate { name: "chaos", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "xtask", layer: 8, imports: &["coracle", "simulation"] },
 ];

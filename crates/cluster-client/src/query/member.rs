@@ -12,8 +12,10 @@ use wire::cluster::query::{
 };
 use wire::position::StreamId;
 
+use super::location::Location;
 use crate::connect::encode;
 use crate::credentials::Credentials;
+use crate::endpoints::MemberEndpoint;
 use crate::ingress::{Ingress, Route};
 
 /// Interval at which a session is requested until the member responds.
@@ -28,6 +30,8 @@ const FAILURE_BACKOFF_MAX: Nanos = Nanos::from_secs(8);
 /// The client replaces its publication if no session opens within this time. The member may have
 /// lost the image of the old publication, and would never rejoin it.
 const PUBLICATION_TIMEOUT: Nanos = Nanos::from_secs(3);
+/// Replaces that time once the cluster has announced another endpoint for the member.
+const MOVE_TIMEOUT: Nanos = Nanos::from_millis(500);
 
 /// What a request for a session needs.
 pub(super) struct ConnectContext<'a> {
@@ -40,6 +44,7 @@ pub(super) struct ConnectContext<'a> {
 pub(super) struct Member {
     session_id: i64,
     route: Route,
+    location: Location,
     state: State,
     /// Whether the member leads, according to its last message.
     pub(super) is_leader: bool,
@@ -68,8 +73,11 @@ impl State {
 impl Member {
     pub(super) fn new(session_id: i64, route: Route, now: Nanos) -> Self {
         let state = State::connecting(now);
+        let listed =
+            MemberEndpoint { member_id: route.member_id, endpoint: route.endpoint.clone() };
         Self {
             session_id,
+            location: Location::new(listed),
             route,
             state,
             is_leader: false,
@@ -99,6 +107,22 @@ impl Member {
         self.last_failure.is_some() && now < self.backoff.0
     }
 
+    /// The member has said who it is.
+    pub(super) fn identify(&mut self, member: MemberEndpoint) {
+        self.location.identify(&self.route.endpoint, member);
+    }
+
+    /// If the member is announced at a new endpoint, goes there unless the present one confirms the
+    /// session soon.
+    pub(super) fn follow(&mut self, announced: &[MemberEndpoint], now: Nanos) {
+        if self.location.follow(announced) {
+            self.state = State::Connecting {
+                next_request_at: now,
+                replace_publication_at: now + MOVE_TIMEOUT,
+            };
+        }
+    }
+
     /// Requests a session unless one is open.
     pub(super) fn connect(
         &mut self,
@@ -114,7 +138,10 @@ impl Member {
         };
         if now.mono >= *replace_publication_at {
             *replace_publication_at = now.mono + PUBLICATION_TIMEOUT;
-            self.route.replace_publication(context.ingress, context.handle);
+            let endpoint = self.location.after(&self.route.endpoint).to_string();
+            let member = MemberEndpoint { member_id: self.route.member_id, endpoint };
+            let member = Some(&member).filter(|it| !it.endpoint.is_empty());
+            self.route = context.ingress.route(context.handle, member);
         }
         let mut done = usize::from(self.route.poll(context.ingress, context.handle, now));
         if now.mono >= *next_request_at

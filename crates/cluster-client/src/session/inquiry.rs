@@ -19,7 +19,7 @@ use super::{Session, State};
 use crate::config::Config;
 use crate::connect::{Connect, Context, Progress, Refusal};
 use crate::credentials::FixedCredentials;
-use crate::endpoints::MemberEndpoint;
+use crate::endpoints::{AnnouncedEndpoints, MemberEndpoint};
 use crate::ingress::Route;
 
 /// Answers use the egress stream id plus this offset, so that they do not depend on the session's
@@ -29,6 +29,7 @@ const RESPONSE_STREAM_OFFSET: i32 = 2_000;
 /// The inquiries of one session.
 pub(super) struct Inquiry {
     config: Config,
+    announced: AnnouncedEndpoints,
     patience: Patience,
     delivery: Delivery,
     /// The publication that `delivery` is about, and the limit of its sender.
@@ -37,12 +38,18 @@ pub(super) struct Inquiry {
     asking: Option<Box<Connect>>,
     /// After a failure, such as a timeout, the client asks anew at this time.
     retry_at: Nanos,
+    is_overdue: bool,
     /// Makes the session greet a new leader. One whose address the client did not know could
     /// otherwise not announce itself through NAT.
     pub(super) greeted: Option<Route>,
 }
 
 impl Session {
+    /// Whether a leader is connected, and the client has no reason to ask who leads.
+    pub(crate) fn is_sound(&self) -> bool {
+        self.is_connected() && self.inquiry.as_ref().is_none_or(|it| !it.is_overdue)
+    }
+
     /// Asks the members who leads if an expected message or acknowledgement does not arrive.
     #[inline]
     pub(super) fn inquire(&mut self, handle: &Handle, expects_message: bool, now: Now) -> Work {
@@ -80,7 +87,7 @@ impl Session {
 
 impl Inquiry {
     /// `session` has the options of the session.
-    pub(super) fn new(session: &Config) -> Self {
+    pub(super) fn new(session: &Config, announced: &AnnouncedEndpoints) -> Self {
         // Short terms take little memory, of which a sick member may have none to spare.
         let shorten = |channel| with_parameter(channel, key::TERM_LENGTH, TERM_LENGTH_MIN);
         // All clients ask at once, while the members need their time for the election.
@@ -93,11 +100,13 @@ impl Inquiry {
         };
         Self {
             config,
+            announced: announced.clone(),
             patience: Patience::FOR_MESSAGES,
             delivery: Delivery::NEW,
             watched: None,
             asking: None,
             retry_at: Nanos(i64::MIN),
+            is_overdue: false,
             greeted: None,
         }
     }
@@ -135,7 +144,9 @@ impl Inquiry {
     /// of a leader, if one has arrived in this pass.
     #[inline]
     fn poll(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
-        let due = self.patience.ends_at.min(self.delivery.patience.ends_at).max(self.retry_at);
+        let due = self.patience.ends_at.min(self.delivery.patience.ends_at);
+        self.is_overdue = now.mono >= due;
+        let due = due.max(self.retry_at);
         if now.mono >= due {
             return self.ask(handle, leader, now);
         }
@@ -149,7 +160,8 @@ impl Inquiry {
             None => Connect::inquiry(&self.config, handle, leader, now).map(Box::new),
         };
         let credentials = &mut FixedCredentials(Vec::new());
-        let context = &mut Context { config: &self.config, handle, credentials };
+        let context =
+            &mut Context { config: &self.config, handle, credentials, announced: &self.announced };
         match connect.and_then(|connect| connect.poll(context, now)) {
             Ok(Progress::Connecting(connect, work)) => {
                 self.asking = Some(connect);

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use client::{Handle, OfferError, Pending, Publication};
 use consensus::{ClientAction, ClientInput, ClusterSessionId, EventCode, Outcome};
 use wire::bytes::EncodeError;
+use wire::cluster::query::{MembersMoved, encode_into};
 use wire::position::{Position, StreamId};
 
 use codec::Announcement;
@@ -49,9 +50,16 @@ impl Egress {
         Self { handle, announcement, publications, has_connecting: false, buffer: Vec::new() }
     }
 
-    /// Sets the endpoints that later messages name: `id=host:port,...`.
+    /// Sets the endpoints that later messages name: `id=host:port,...`. Also tells the clients,
+    /// which may need them to find the next leader. One whose stream is full misses that.
     pub(crate) fn set_ingress_endpoints(&mut self, endpoints: &str) {
         endpoints.clone_into(&mut self.announcement.ingress_endpoints);
+        for (session, state) in &self.publications {
+            let SessionPublication::Connected(publication) = state else { continue };
+            let (cluster_session_id, ingress_endpoints) = (session.0, endpoints.as_bytes());
+            encode_into(&MembersMoved { cluster_session_id, ingress_endpoints }, &mut self.buffer);
+            let _ = (0..SEND_ATTEMPTS).find_map(|_| outcome(publication.offer(&self.buffer)));
+        }
     }
 
     /// Performs [`ClientAction::Connect`]: requests the publication of a session.

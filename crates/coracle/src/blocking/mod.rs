@@ -1,6 +1,5 @@
 //! Sessions and requests for callers that wait for the answer.
 
-#[cfg(feature = "node")]
 pub(crate) mod archive_session;
 pub(crate) mod cluster_session;
 pub(crate) mod wait;

@@ -1,5 +1,5 @@
 //! Reads the state of another process from its files and counters.
 
-#[cfg(feature = "node")]
 pub mod cluster_control;
-pub mod directory;
+
+pub use connection::directory;

@@ -34,7 +34,8 @@ pub const fn answer_stream(service_stream_id: i32) -> StreamId {
 open_enum! {
     /// A member's response to a [`QueryConnect`].
     pub enum SessionStatus {
-        /// The member accepts queries of this session.
+        /// The member accepts queries of this session. `detail` is empty, or has the ingress
+        /// endpoints of all members with that of the sender first.
         Open = 0,
         /// The client has to answer the challenge in `detail`.
         Challenge = 1,
@@ -146,6 +147,14 @@ messages! {
             log_position: i64,
             status: AnswerStatus,
         } [payload]
+    }
+}
+
+messages! {
+    /// A message of the leader to all sessions, on their egress streams.
+    pub enum MembersNotice<'a>: schema 111 version 17 {
+        /// A machine was replaced. Has the ingress endpoints of all members: `id=host:port,...`.
+        MembersMoved = 1311 { cluster_session_id: i64 } [ingress_endpoints]
     }
 }
 

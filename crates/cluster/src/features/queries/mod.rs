@@ -176,7 +176,7 @@ impl Queries {
     }
 
     fn serve(&mut self, member: &mut Member, is_full_pass: bool, now: Now) -> Work {
-        let Member { core, peers, clients, counters, errors, facts, .. } = member;
+        let Member { core, peers, clients, counters, errors, facts, settings, .. } = member;
         let Self { sessions, services, counts, state_differs } = self;
         *state_differs = facts.is_outvoted;
         if services.is_empty() {
@@ -198,6 +198,7 @@ impl Queries {
         let mut work = Work::done(messages).due(due);
         work = work.and(services.do_work((&position, are_running), now, errors, on_answer));
         if is_full_pass && !sessions.is_empty() {
+            sessions.announce_members(settings);
             work = work.and(sessions.do_work(&mut *clients.authenticator, now, errors));
             COUNTERS.iter().zip(*counts).for_each(|(row, count)| counters.set(row, count));
         }

@@ -18,6 +18,7 @@ use super::{Event, POLL_INTERVAL, Resource, answer_term_length, offer};
 use crate::member::Errors;
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
+use crate::options::members::ingress_endpoints;
 use crate::transport::authentication::{self, Authenticator};
 use crate::transport::room::Room;
 
@@ -46,6 +47,8 @@ pub(super) struct QuerySessions {
     room: Option<Room>,
     term_length: i32,
     is_leading: bool,
+    /// The ingress endpoints and the same with this member first. A standby has none.
+    endpoints: (String, String),
     next_authenticator_id: i64,
     /// By the id that the client chose.
     sessions: BTreeMap<i64, Session>,
@@ -103,6 +106,7 @@ impl QuerySessions {
             room,
             term_length: answer_term_length(settings),
             is_leading: false,
+            endpoints: Default::default(),
             next_authenticator_id: FIRST_AUTHENTICATOR_ID,
             sessions: BTreeMap::new(),
             busy: BTreeSet::new(),
@@ -119,6 +123,23 @@ impl QuerySessions {
     /// Clients learn whether this member leads, so that they can prefer followers.
     pub(super) const fn set_leading(&mut self, is_leading: bool) {
         self.is_leading = is_leading;
+    }
+
+    /// Tells all clients the endpoints of the members if these have changed.
+    pub(super) fn announce_members(&mut self, settings: &Settings) {
+        let all = &settings.consensus.ingress_endpoints;
+        if self.endpoints.0 == *all {
+            return;
+        }
+        let mut members = settings.members.clone();
+        members.sort_by_key(|member| member.id != settings.own.id);
+        self.endpoints = (all.clone(), ingress_endpoints(&members));
+        for (id, session) in &mut self.sessions {
+            if let Phase::Open { is_event_due, .. } = &mut session.phase {
+                *is_event_due = true;
+                self.busy.insert(*id);
+            }
+        }
     }
 
     pub(super) fn is_of_another(&self, session_id: i64, key: Option<&Identity>) -> bool {
@@ -236,7 +257,7 @@ impl QuerySessions {
         now: Now,
         errors: &mut Errors,
     ) -> Work {
-        let Self { sessions, busy, next_check, buffer, is_leading, .. } = self;
+        let Self { sessions, busy, next_check, buffer, is_leading, endpoints, .. } = self;
         let mut work = Work::NONE;
         // Returns whether the session goes on.
         let mut visit = |session_id, session: &mut Session| {
@@ -251,7 +272,8 @@ impl QuerySessions {
                 if status == SessionStatus::Rejected {
                     errors.report(Event::ClientRefused);
                 }
-                let (is_leader, detail) = (*is_leading, &detail[..]);
+                let (is_leader, is_open) = (*is_leading, status == SessionStatus::Open);
+                let detail = if is_open { endpoints.1.as_bytes() } else { &detail };
                 encode_into(&QuerySessionEvent { session_id, status, is_leader, detail }, buffer);
                 session.send(buffer);
                 work = work.and(Work::done(1));

@@ -87,7 +87,6 @@ impl ThreadLayout {
     }
 
     /// Wraps the agent that runs a whole node, so that its thread is pinned to the conductor's CPU.
-    #[cfg(feature = "node")]
     pub(crate) fn on_conductor_cpu(&self, agent: Box<dyn Agent>) -> Box<dyn Agent> {
         TunedAgent::wrap(agent, self.threads.conductor_cpu, None)
     }

@@ -8,7 +8,7 @@ use runtime::Nanos;
 
 /// Largest window. It equals the default of `DeduplicationLimits::window`, which limits the number
 /// of answers that a service stores for one client.
-pub(super) const WINDOW_MAX: usize = 4_096;
+pub(crate) const WINDOW_MAX: usize = 4_096;
 /// Smallest automatic window.
 const AUTOMATIC_MIN: usize = 64;
 /// Beyond [`AUTOMATIC_MIN`], the messages or the answers of a window have at most this many bytes.
@@ -18,7 +18,7 @@ const QUEUE_TIME_MAX: Nanos = Nanos::from_millis(10);
 /// After a refusal, the window does not grow for this long.
 const REFUSAL_MEMORY: Nanos = Nanos::from_secs(10);
 
-pub(super) struct Window {
+pub(crate) struct Window {
     size: usize,
     /// `None` if the user has chosen the size.
     automatic: Option<Automatic>,
@@ -37,7 +37,7 @@ struct Automatic {
 
 impl Window {
     /// An automatic window if `size` is `None`.
-    pub(super) fn new(size: Option<usize>) -> Self {
+    pub(crate) fn new(size: Option<usize>) -> Self {
         let automatic = size.is_none().then_some(Automatic {
             timed: None,
             unfinished_max: 0,
@@ -48,12 +48,12 @@ impl Window {
         Self { size: size.unwrap_or(AUTOMATIC_MIN), automatic }
     }
 
-    pub(super) const fn size(&self) -> usize {
+    pub(crate) const fn size(&self) -> usize {
         self.size
     }
 
     /// A message or an answer has this length.
-    pub(super) fn on_length(&mut self, length: usize) {
+    pub(crate) fn on_length(&mut self, length: usize) {
         if let Some(automatic) = self.automatic.as_mut().filter(|it| length > it.length_max) {
             automatic.length_max = length;
             self.size = self.size.min(size_for(length));
@@ -61,14 +61,14 @@ impl Window {
     }
 
     /// The worker has taken messages, so that this many are unfinished.
-    pub(super) fn on_sent(&mut self, unfinished: usize, now: Nanos) {
+    pub(crate) fn on_sent(&mut self, unfinished: usize, now: Nanos) {
         let Some(automatic) = &mut self.automatic else { return };
         automatic.timed.get_or_insert((unfinished, now));
         automatic.unfinished_max = automatic.unfinished_max.max(unfinished);
     }
 
     /// A message is finished.
-    pub(super) fn on_finished(&mut self, now: Nanos) {
+    pub(crate) fn on_finished(&mut self, now: Nanos) {
         let Some(automatic) = &mut self.automatic else { return };
         let is_last = |(left, _): &mut (usize, Nanos)| {
             *left = left.saturating_sub(1);
@@ -88,7 +88,7 @@ impl Window {
     }
 
     /// The service has asked for messages again. Perhaps it stores fewer answers than the default.
-    pub(super) fn on_refused(&mut self, now: Nanos) {
+    pub(crate) fn on_refused(&mut self, now: Nanos) {
         let Some(automatic) = &mut self.automatic else { return };
         // One window of messages causes many refusals.
         let is_news = automatic.grows_from <= now + REFUSAL_MEMORY - QUEUE_TIME_MAX;

@@ -15,7 +15,7 @@ use runtime::{Now, Ports, Work};
 
 use super::options::invalid;
 use super::{ConnectOptions, ConnectionError, DriverChoice};
-use crate::inspect::directory::{DriverDirectory, encryption_errors};
+use crate::directory::{DriverDirectory, encryption_errors};
 
 /// The directory of each embedded driver has this prefix, and then a random number.
 const DIRECTORY_PREFIX: &str = "coracle-embedded-";
@@ -28,7 +28,7 @@ const HEARTBEAT_AGE_MAX_MS: i64 = 10_000;
 /// this long to create that file.
 const START_DURATION_MAX: Duration = Duration::from_secs(60);
 
-pub(super) struct MediaDriver {
+pub(crate) struct MediaDriver {
     choice: DriverChoice,
     encryption: EncryptionConfig,
     /// The directory of the driver that was last found.
@@ -38,7 +38,7 @@ pub(super) struct MediaDriver {
 }
 
 impl MediaDriver {
-    pub(super) fn new(options: &ConnectOptions) -> Result<Self, ConnectionError> {
+    pub(crate) fn new(options: &ConnectOptions) -> Result<Self, ConnectionError> {
         let is_external = matches!(options.driver, DriverChoice::External(_));
         let variable =
             std::env::var_os("CORACLE_KEY_FILE").filter(|it| !it.is_empty() && !is_external);
@@ -68,21 +68,21 @@ impl MediaDriver {
     }
 
     /// Reads and checks the key of the embedded driver.
-    pub(super) fn key(&self, ports: &Ports, now: Now) -> Result<Option<Identity>, ConnectionError> {
+    pub(crate) fn key(&self, ports: &Ports, now: Now) -> Result<Option<Identity>, ConnectionError> {
         let key = driver::launch::check_keys(&self.encryption, ports, now);
         let key = key.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
         Ok(key.map(|key| key.identity))
     }
 
     /// Why the driver and its peers have lately refused each other.
-    pub(super) fn refusals(&self) -> Option<String> {
+    pub(crate) fn refusals(&self) -> Option<String> {
         encryption_errors(self.directory.as_ref()?)
     }
 
     /// The directory of the driver for the next session. Starts the embedded driver if necessary.
     /// The inner error is temporary: the external driver is not running. The outer error is
     /// permanent.
-    pub(super) fn find(
+    pub(crate) fn find(
         &mut self,
         ports: &Ports,
         now: Now,
@@ -121,12 +121,16 @@ impl MediaDriver {
         Ok(Ok(self.embedded.insert(embedded).directory.clone()))
     }
 
-    pub(super) const fn is_embedded(&self) -> bool {
+    pub(crate) const fn is_embedded(&self) -> bool {
         self.embedded.is_some()
     }
 
+    pub(crate) fn close(&mut self) {
+        self.embedded = None;
+    }
+
     /// One pass of the embedded driver, if there is one.
-    pub(super) fn do_work(&mut self, now: Now) -> Result<Work, ConnectionError> {
+    pub(crate) fn do_work(&mut self, now: Now) -> Result<Work, ConnectionError> {
         let Some(EmbeddedDriver { agents, .. }) = &mut self.embedded else { return Ok(Work::NONE) };
         let work = agents.step(now);
         match agents.halted() {

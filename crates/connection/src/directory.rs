@@ -57,7 +57,6 @@ impl DriverDirectory {
     }
 
     /// Like [`DriverDirectory::open`], but the counters can be written.
-    #[cfg(feature = "node")]
     pub fn open_writable(directory: &Path) -> Result<Self, DirectoryError> {
         use runtime::files::Files as _;
 
@@ -138,7 +137,8 @@ impl DriverDirectory {
 
 /// The refusals that the driver in this directory has logged lately, if there are any. It logs one
 /// that goes on every 10 s.
-pub(crate) fn encryption_errors(directory: &Path) -> Option<String> {
+#[must_use]
+pub fn encryption_errors(directory: &Path) -> Option<String> {
     let (driver, since_ms) =
         (DriverDirectory::open(directory).ok()?, os::clock::now().epoch_millis() - 12_000);
     let errors = driver

@@ -1,19 +1,28 @@
 //! [`ClusterConnection`]: a client of a cluster that needs only the names of the members.
-//! docs/clients/clients.md is its manual.
+//! docs/clients/clients.md is its manual. The crate `coracle` calls this one `connection`.
 //!
 //! ```text
-//! callers <--> mailbox <--> worker thread: exchange <--> session <--> driver <--> cluster
+//! callers <--> mailbox <--> agent: exchange <--> session <--> driver <--> cluster
 //! ```
-//! Callers only use the mailbox. The worker thread does all I/O, and wakes the callers. So the
-//! futures of this module work with every async runtime.
+//! Callers only use the mailbox. An agent on a worker thread does all I/O, and wakes the callers.
+//! So the futures of this crate work with every async runtime.
 
+// Layer 7 of ARCHITECTURE.md: the library for programs that are only clients.
+
+#![forbid(unsafe_code)]
+
+#[doc(hidden)]
+pub mod agent;
 mod blocking;
 mod calls;
+#[doc(hidden)]
+pub mod directory;
 mod error;
 mod exchange;
 mod feed;
 mod idling;
 mod inbox;
+mod link;
 mod mailbox;
 mod media_driver;
 mod members;
@@ -23,9 +32,8 @@ mod query;
 #[doc(hidden)]
 pub mod remote;
 mod reports;
-mod resends;
+mod thread;
 mod window;
-mod worker;
 
 use std::fmt;
 use std::pin::{Pin, pin};
@@ -34,20 +42,25 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub use blocking::block_on;
+#[doc(inline)]
+pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, reports::ReportError};
+#[doc(inline)]
+pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus};
 pub use inbox::Received;
 pub use options::{ConnectOptions, DriverChoice};
 pub use query::PendingQuery;
 
 use mailbox::{Call, Mailbox};
-use worker::WorkerThread;
+use thread::WorkerThread;
 
 /// A connection to a cluster. It follows the leader, replaces lost sessions, and by default makes
 /// sure that the service executes each message exactly once.
 ///
 /// ```no_run
-/// # fn main() -> Result<(), coracle::ConnectionError> {
-/// let cluster = coracle::ClusterConnection::connect("host1,host2,host3")?;
+/// # use coracle_connection::{ClusterConnection, ConnectionError};
+/// # fn main() -> Result<(), ConnectionError> {
+/// let cluster = ClusterConnection::connect("host1,host2,host3")?;
 /// let answer = cluster.request(b"hello")?;
 /// cluster.close()
 /// # }
@@ -61,7 +74,8 @@ use worker::WorkerThread;
 #[derive(Clone)]
 pub struct ClusterConnection {
     mailbox: Arc<Mailbox>,
-    worker: Arc<WorkerThread>,
+    /// `None` if the caller runs the agent.
+    worker: Option<Arc<WorkerThread>>,
     timeout: Duration,
     is_numbered: bool,
     is_read_only: bool,
@@ -103,26 +117,24 @@ impl ClusterConnection {
     ) -> Result<Self, ConnectionError> {
         options.check()?;
         let members = members::parse(members, options.base_port)?;
-        let ConnectOptions {
-            timeout,
-            is_numbered,
-            is_read_only,
-            auto_acknowledge,
-            reports_after,
-            ..
-        } = options;
-        let (worker, mailbox) = WorkerThread::spawn(members, options)?;
-        Call::new(&mailbox).wait_until_open().await?;
-        let worker = Arc::new(worker);
-        Ok(Self {
-            mailbox,
-            worker,
-            timeout,
-            is_numbered,
-            is_read_only,
-            auto_acknowledge,
-            reports_after,
-        })
+        let ports = os::ports(None).map_err(thread::cannot_start)?;
+        let connection = Self::new(&options, &ports);
+        let worker = WorkerThread::spawn(members, options, &connection.mailbox, ports)?;
+        Call::new(&connection.mailbox).wait_until_open().await?;
+        Ok(Self { worker: Some(Arc::new(worker)), ..connection })
+    }
+
+    fn new(options: &ConnectOptions, ports: &runtime::Ports) -> Self {
+        let (window, network) = (window::Window::new(options.window), Arc::clone(&ports.network));
+        Self {
+            mailbox: Arc::new(Mailbox::new(window, Box::new(move || network.wake()))),
+            worker: None,
+            timeout: options.timeout,
+            is_numbered: options.is_numbered,
+            is_read_only: options.is_read_only,
+            auto_acknowledge: options.auto_acknowledge,
+            reports_after: options.reports_after,
+        }
     }
 
     /// Sends a message, and returns the service's answer to it.
@@ -250,14 +262,17 @@ impl ClusterConnection {
         let flushed = block_on(pin!(self.flush_async()), self.timeout);
         let flushed = flushed.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)));
         self.acknowledge_returned();
-        self.worker.stop();
+        self.abort();
         flushed
     }
 
     /// Closes the connection for all clones, as dropping the last one does. It neither waits for
     /// answers nor acknowledges the `Received::Report` that `receive` returned last.
     pub fn abort(&self) {
-        self.worker.stop();
+        match &self.worker {
+            Some(worker) => worker.stop(),
+            None => self.mailbox.end(ConnectionError::Closed),
+        }
     }
 
     /// A clone whose blocking methods have another time limit.
@@ -288,7 +303,7 @@ impl ClusterConnection {
     /// Compare it after [`Received::NewSession`]: if the id has changed, the history has branched
     /// or begun anew, and messages that were answered may be lost (docs/operating/log-identity.md).
     #[must_use]
-    pub fn log_identity(&self) -> Option<cluster_client::LogIdentity> {
+    pub fn log_identity(&self) -> Option<LogIdentity> {
         self.mailbox.log_identity()
     }
 
@@ -298,7 +313,7 @@ impl ClusterConnection {
     /// This is a forked child, which lacks the connection's thread.
     #[doc(hidden)]
     pub fn check_process(&self) -> Result<&Self, ConnectionError> {
-        if self.worker.is_in_this_process() {
+        if self.worker.as_ref().is_none_or(|worker| worker.is_in_this_process()) {
             return Ok(self);
         }
         let text = "the connection belongs to the parent process: connect again after a fork";

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-pub(super) use table::QueryTable;
-pub(super) use worker::QueryWorker;
+pub(crate) use table::QueryTable;
+pub(crate) use worker::QueryWorker;
 
 use super::mailbox::Mailbox;
 use super::{ClusterConnection, ConnectionError, block_on};
@@ -30,7 +30,9 @@ impl ClusterConnection {
         answer.unwrap_or_else(|| Err(self.query_timeout_error(self.timeout)))
     }
 
-    pub(crate) fn query_timeout_error(&self, waited: Duration) -> ConnectionError {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn query_timeout_error(&self, waited: Duration) -> ConnectionError {
         self.mailbox.queries.timeout_error(waited)
     }
 

@@ -7,7 +7,7 @@ use std::mem;
 const CAPACITY_KEPT: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct MessageQueue {
+pub(crate) struct MessageQueue {
     bytes: Vec<u8>,
     /// Where the first message begins in `bytes`.
     start: usize,
@@ -15,24 +15,24 @@ pub(super) struct MessageQueue {
 }
 
 impl MessageQueue {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lengths.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.lengths.is_empty()
     }
 
-    pub(super) fn front(&self) -> Option<&[u8]> {
+    pub(crate) fn front(&self) -> Option<&[u8]> {
         Some(&self.bytes[self.start..][..*self.lengths.front()?])
     }
 
-    pub(super) fn push_back(&mut self, message: &[u8]) {
+    pub(crate) fn push_back(&mut self, message: &[u8]) {
         self.bytes.extend_from_slice(message);
         self.lengths.push_back(message.len());
     }
 
-    pub(super) fn pop_front(&mut self) {
+    pub(crate) fn pop_front(&mut self) {
         self.start += self.lengths.pop_front().unwrap_or(0);
         if self.is_empty() {
             self.start = 0;
@@ -42,7 +42,7 @@ impl MessageQueue {
     }
 
     /// Moves all messages of `other` to the end of this queue.
-    pub(super) fn append(&mut self, other: &mut Self) {
+    pub(crate) fn append(&mut self, other: &mut Self) {
         if self.is_empty() {
             return mem::swap(self, other);
         }

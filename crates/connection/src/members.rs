@@ -22,7 +22,7 @@ const LOOPBACK_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The ingress endpoint of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Member {
+pub(crate) struct Member {
     id: u16,
     /// A name or an address. An IPv6 address has no brackets here.
     host: String,
@@ -30,7 +30,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn endpoint(&self) -> String {
+    pub(crate) fn endpoint(&self) -> String {
         endpoint(&self.host, self.port)
     }
 }
@@ -43,7 +43,7 @@ impl fmt::Display for Member {
 
 /// Reads entries of the form `[id=]host[:port]`, separated by commas. The default id of an entry is
 /// its index in the list. The default port is the ingress port for the entry's id.
-pub(super) fn parse(list: &str, base_port: u16) -> Result<Vec<Member>, ConnectionError> {
+pub(crate) fn parse(list: &str, base_port: u16) -> Result<Vec<Member>, ConnectionError> {
     let mut members: Vec<Member> = Vec::new();
     // Lists from Aeron's tools may end with a comma.
     let entries = list.trim().trim_end_matches(',').split(',').map(str::trim);
@@ -95,7 +95,7 @@ fn endpoint(host: &str, port: u16) -> String {
 }
 
 /// Where the client receives the messages of the cluster.
-pub(super) enum LocalEndpoint {
+pub(crate) enum LocalEndpoint {
     /// `host:port` from the option `local_address`.
     Configured(String),
     /// The address from which this host reaches the first reachable member.
@@ -104,7 +104,7 @@ pub(super) enum LocalEndpoint {
 
 /// The addresses of the members, as far as their lookups have ended. Each name is looked up on a
 /// thread of its own, so that a name server that is silent about one member hides no other.
-pub(super) struct MemberAddresses {
+pub(crate) struct MemberAddresses {
     /// Best first, and then in the order of the list. Each has the index of its member.
     found: Vec<(usize, SocketAddr)>,
     failures: Vec<String>,
@@ -159,7 +159,7 @@ impl MemberAddresses {
 
 impl LocalEndpoint {
     /// Blocks until the system has resolved the name of a member.
-    pub(super) fn new(members: &[Member], option: Option<&str>) -> Result<Self, ConnectionError> {
+    pub(crate) fn new(members: &[Member], option: Option<&str>) -> Result<Self, ConnectionError> {
         if let Some(address) = option {
             let (host, port) =
                 split_address(address).map_err(|rule| invalid("local_address", address, rule))?;
@@ -182,7 +182,7 @@ impl LocalEndpoint {
 
     /// The endpoint for the next session. It follows the host's current routes, so it changes when
     /// the host gets a new address.
-    pub(super) fn current(&self) -> Result<String, String> {
+    pub(crate) fn current(&self) -> Result<String, String> {
         let mut members = match self {
             Self::Configured(endpoint) => return Ok(endpoint.clone()),
             Self::RouteTo(members) => members.borrow_mut(),

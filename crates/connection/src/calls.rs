@@ -6,20 +6,20 @@ use super::ConnectionError;
 
 /// Identifies a call. Later calls have higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CallId {
+pub(crate) struct CallId {
     number: u64,
     index: usize,
 }
 
 #[derive(Default)]
-pub(super) struct CallState {
-    pub(super) waker: Option<Waker>,
-    pub(super) has_slot: bool,
-    pub(super) answer: Option<Result<Vec<u8>, ConnectionError>>,
+pub(crate) struct CallState {
+    pub(crate) waker: Option<Waker>,
+    pub(crate) has_slot: bool,
+    pub(crate) answer: Option<Result<Vec<u8>, ConnectionError>>,
 }
 
 #[derive(Default)]
-pub(super) struct Calls {
+pub(crate) struct Calls {
     /// The number and state of the call with each index. The number of a free entry is 0.
     entries: Vec<(u64, CallState)>,
     free_indexes: Vec<usize>,
@@ -27,7 +27,7 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    pub(super) fn add(&mut self) -> CallId {
+    pub(crate) fn add(&mut self) -> CallId {
         let index = self.free_indexes.pop().unwrap_or_else(|| {
             self.entries.push((0, CallState::default()));
             self.entries.len() - 1
@@ -38,19 +38,19 @@ impl Calls {
     }
 
     /// `None` if the call has ended.
-    pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut CallState> {
+    pub(crate) fn get_mut(&mut self, id: CallId) -> Option<&mut CallState> {
         let (number, state) = self.entries.get_mut(id.index)?;
         (*number == id.number).then_some(state)
     }
 
-    pub(super) fn remove(&mut self, id: CallId) -> Option<CallState> {
+    pub(crate) fn remove(&mut self, id: CallId) -> Option<CallState> {
         let state = std::mem::take(self.get_mut(id)?);
         self.entries[id.index].0 = 0;
         self.free_indexes.push(id.index);
         Some(state)
     }
 
-    pub(super) fn take_wakers(&mut self) -> impl Iterator<Item = Waker> {
+    pub(crate) fn take_wakers(&mut self) -> impl Iterator<Item = Waker> {
         self.entries.iter_mut().filter_map(|(_, state)| state.waker.take())
     }
 }

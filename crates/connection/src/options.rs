@@ -33,23 +33,23 @@ pub enum DriverChoice {
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ConnectOptions {
-    pub(super) is_numbered: bool,
-    pub(super) is_read_only: bool,
-    pub(super) secret: Secret,
-    pub(super) key_file: Option<PathBuf>,
-    pub(super) encryption: Option<Encryption>,
-    pub(super) connect_timeout: Duration,
-    pub(super) timeout: Duration,
+    pub(crate) is_numbered: bool,
+    pub(crate) is_read_only: bool,
+    pub(crate) secret: Secret,
+    pub(crate) key_file: Option<PathBuf>,
+    pub(crate) encryption: Option<Encryption>,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) timeout: Duration,
     /// `None` for an automatic window.
-    pub(super) window: Option<usize>,
-    pub(super) base_port: u16,
-    pub(super) local_address: Option<String>,
-    pub(super) term_length: Option<i32>,
-    pub(super) driver: DriverChoice,
-    pub(super) name: String,
-    pub(super) recipient: Option<i64>,
-    pub(super) reports_after: u64,
-    pub(super) auto_acknowledge: bool,
+    pub(crate) window: Option<usize>,
+    pub(crate) base_port: u16,
+    pub(crate) local_address: Option<String>,
+    pub(crate) term_length: Option<i32>,
+    pub(crate) driver: DriverChoice,
+    pub(crate) name: String,
+    pub(crate) recipient: Option<i64>,
+    pub(crate) reports_after: u64,
+    pub(crate) auto_acknowledge: bool,
 }
 
 impl Default for ConnectOptions {
@@ -231,8 +231,8 @@ impl ConnectOptions {
     }
 
     /// Finds what no later attempt to connect would mend. Blocks to read the files.
-    #[cfg(feature = "gateway")]
-    pub(crate) fn check_for(&self, members: &str) -> Result<(), ConnectionError> {
+    #[doc(hidden)]
+    pub fn check_for(&self, members: &str) -> Result<(), ConnectionError> {
         for path in [self.key_file.as_deref(), self.secret.file()].into_iter().flatten() {
             std::fs::File::open(path)
                 .map_err(|it| invalid("file", path.display(), &it.to_string()))?;
@@ -240,7 +240,7 @@ impl ConnectOptions {
         super::members::parse(members, self.base_port).and_then(|_| self.check())
     }
 
-    pub(super) fn check(&self) -> Result<(), ConnectionError> {
+    pub(crate) fn check(&self) -> Result<(), ConnectionError> {
         if let Some(window) = self.window.filter(|it| !(1..=WINDOW_MAX).contains(it)) {
             return Err(invalid("window", window, &format!("expected 1 to {WINDOW_MAX}")));
         }
@@ -261,7 +261,7 @@ impl ConnectOptions {
     }
 }
 
-pub(super) fn invalid(option: &str, value: impl std::fmt::Display, rule: &str) -> ConnectionError {
+pub(crate) fn invalid(option: &str, value: impl std::fmt::Display, rule: &str) -> ConnectionError {
     ConnectionError::InvalidArgument(format!("{option}={value}: {rule}"))
 }
 

@@ -25,7 +25,7 @@ use super::{ConnectionError, ConnectionStatus, Received};
 
 /// An event that the worker thread passes to the callers.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum WorkerEvent {
+pub(crate) enum WorkerEvent {
     Status(ConnectionStatus),
     LogIdentity(LogIdentity),
     /// The connection can take messages of up to this many bytes.
@@ -41,9 +41,9 @@ pub(super) enum WorkerEvent {
     Refused,
 }
 
-pub(super) struct Mailbox {
+pub(crate) struct Mailbox {
     state: Mutex<State>,
-    pub(super) queries: QueryTable,
+    pub(crate) queries: QueryTable,
     wake_worker: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -77,7 +77,7 @@ struct State {
 }
 
 impl Mailbox {
-    pub(super) fn new(window: Window, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
+    pub(crate) fn new(window: Window, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
         let state = State {
             status: ConnectionStatus::Closed,
             longest_message: None,
@@ -101,21 +101,21 @@ impl Mailbox {
         Self { state: Mutex::new(state), queries: QueryTable::default(), wake_worker }
     }
 
-    pub(super) fn status(&self) -> ConnectionStatus {
+    pub(crate) fn status(&self) -> ConnectionStatus {
         self.with_state(|state| state.status.clone())
     }
 
-    pub(super) fn log_identity(&self) -> Option<LogIdentity> {
+    pub(crate) fn log_identity(&self) -> Option<LogIdentity> {
         self.with_state(|state| state.log_identity)
     }
 
-    pub(super) fn longest_message(&self) -> usize {
+    pub(crate) fn longest_message(&self) -> usize {
         self.with_state(|state| state.longest_message.unwrap_or(0))
     }
 
     /// For the worker: delivers `events`, and appends the newly accepted messages to `unsent`.
     /// Returns how many it appended.
-    pub(super) fn synchronize(
+    pub(crate) fn synchronize(
         &self,
         events: &mut Vec<WorkerEvent>,
         unsent: &mut MessageQueue,
@@ -136,7 +136,7 @@ impl Mailbox {
 
     /// For the worker, before it sleeps: false if a message has been accepted meanwhile. While the
     /// worker is awake, messages cost their callers no system call.
-    pub(super) fn may_sleep(&self) -> bool {
+    pub(crate) fn may_sleep(&self) -> bool {
         self.with_state(|state| {
             state.is_worker_asleep = state.outgoing.is_empty();
             state.is_worker_asleep
@@ -144,7 +144,7 @@ impl Mailbox {
     }
 
     /// Lets the worker acknowledge the service's reports that `receive` has returned.
-    pub(super) fn confirm_reports(&self) {
+    pub(crate) fn confirm_reports(&self) {
         // Wakes the worker only once the inbox is empty, so that a batch of reports costs one
         // system call.
         if self.with_state(|state| state.report_progress.confirm() && state.inbox.is_empty()) {
@@ -153,7 +153,7 @@ impl Mailbox {
     }
 
     /// Lets the worker acknowledge the service's reports up to `number`.
-    pub(super) fn confirm_reports_up_to(&self, number: u64) -> Result<(), ConnectionError> {
+    pub(crate) fn confirm_reports_up_to(&self, number: u64) -> Result<(), ConnectionError> {
         let confirm = |state: &mut State| {
             state.error_if_ended().unwrap_or_else(|| state.report_progress.confirm_up_to(number))
         };
@@ -164,12 +164,12 @@ impl Mailbox {
     }
 
     /// The number of the service's last report that may be acknowledged.
-    pub(super) fn processed_report(&self) -> i64 {
+    pub(crate) fn processed_report(&self) -> i64 {
         self.with_state(|state| state.report_progress.processed.cast_signed())
     }
 
     /// Makes all present and later calls fail with `error`, unless the connection has ended before.
-    pub(super) fn end(&self, error: ConnectionError) {
+    pub(crate) fn end(&self, error: ConnectionError) {
         self.queries.end(error.clone());
         self.with_state(|state| {
             state.ended.get_or_insert(error);
@@ -178,11 +178,11 @@ impl Mailbox {
         });
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.with_state(|state| state.ended.is_some())
     }
 
-    pub(super) fn wake_worker(&self) {
+    pub(crate) fn wake_worker(&self) {
         (self.wake_worker)();
     }
 
@@ -312,22 +312,22 @@ impl State {
 }
 
 /// One call of a method of the connection. Dropping it removes the call from the mailbox.
-pub(super) struct Call {
+pub(crate) struct Call {
     mailbox: Arc<Mailbox>,
     id: CallId,
 }
 
 impl Call {
-    pub(super) fn new(mailbox: &Arc<Mailbox>) -> Self {
+    pub(crate) fn new(mailbox: &Arc<Mailbox>) -> Self {
         let id = mailbox.with_state(|state| state.calls.add());
         Self { mailbox: Arc::clone(mailbox), id }
     }
 
-    pub(super) fn mailbox(&self) -> &Mailbox {
+    pub(crate) fn mailbox(&self) -> &Mailbox {
         &self.mailbox
     }
 
-    pub(super) async fn wait_until_open(&self) -> Result<(), ConnectionError> {
+    pub(crate) async fn wait_until_open(&self) -> Result<(), ConnectionError> {
         self.retry_until(|state| {
             state.error_if_ended().or_else(|| state.longest_message.map(|_| Ok(())))
         })
@@ -335,7 +335,7 @@ impl Call {
     }
 
     /// Submits a message whose answer goes to the inbox.
-    pub(super) async fn send(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+    pub(crate) async fn send(&self, message: &[u8]) -> Result<u64, ConnectionError> {
         self.retry_until(|state| {
             if state.inbox.has_room_for_answers() {
                 return Some(Ok(()));
@@ -348,7 +348,7 @@ impl Call {
     }
 
     /// Submits a message whose answer goes to [`Call::poll_answer`].
-    pub(super) async fn submit_request(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+    pub(crate) async fn submit_request(&self, message: &[u8]) -> Result<u64, ConnectionError> {
         self.submit(message, true).await
     }
 
@@ -369,7 +369,7 @@ impl Call {
         Ok(number)
     }
 
-    pub(super) fn poll_answer(
+    pub(crate) fn poll_answer(
         &self,
         context: &Context<'_>,
     ) -> Poll<Result<Vec<u8>, ConnectionError>> {
@@ -380,7 +380,7 @@ impl Call {
         })
     }
 
-    pub(super) async fn receive(&self) -> Result<Received, ConnectionError> {
+    pub(crate) async fn receive(&self) -> Result<Received, ConnectionError> {
         self.retry_until(|state| {
             let had_room = state.inbox.has_room_for_answers();
             let Some(received) = state.inbox.pop() else {
@@ -396,7 +396,7 @@ impl Call {
         .await
     }
 
-    pub(super) async fn flush(&self) -> Result<(), ConnectionError> {
+    pub(crate) async fn flush(&self) -> Result<(), ConnectionError> {
         self.retry_until(|state| {
             if state.unfinished_messages == 0 {
                 return Some(Ok(()));

@@ -12,7 +12,7 @@ const RESTING: IdleStrategy = IdleStrategy::Wait { yields: 1, span_max: Nanos::f
 /// For this long the thread counts as busy after the last sign of it.
 const MEMORY: Nanos = Nanos::from_millis(100);
 
-pub(super) struct Idling {
+pub(crate) struct Idling {
     embedded: Idle,
     resting: Idle,
     external: Idle,
@@ -23,7 +23,7 @@ pub(super) struct Idling {
 }
 
 impl Idling {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             embedded: Idle::new(EMBEDDED),
             resting: Idle::new(RESTING),
@@ -35,12 +35,12 @@ impl Idling {
     }
 
     /// Called in each pass in which a message or an answer has moved.
-    pub(super) fn on_busy(&mut self, now: Nanos) {
+    pub(crate) fn on_busy(&mut self, now: Nanos) {
         self.busy_until = now + MEMORY;
     }
 
     /// What follows the pass that began at `now`.
-    pub(super) fn after(&mut self, work: Work, is_embedded: bool, now: Nanos) -> IdleAction {
+    pub(crate) fn after(&mut self, work: Work, is_embedded: bool, now: Nanos) -> IdleAction {
         if let Some(began) = self.yielded_at {
             self.crowding.on_yield(began, now);
         }

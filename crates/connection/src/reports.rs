@@ -8,7 +8,7 @@ use super::{ConnectionError, Received};
 
 /// Passes a message to `receiver`. If the result is a report or a loss of reports, adds it to
 /// `to_mailbox`. Returns false if the message does not concern reports.
-pub(super) fn on_message(
+pub(crate) fn on_message(
     receiver: &mut ReportReceiver,
     message: &[u8],
     to_mailbox: &mut Vec<WorkerEvent>,
@@ -28,16 +28,16 @@ pub(super) fn on_message(
 
 /// Which reports the callers of a connection have taken, by number.
 #[derive(Default)]
-pub(super) struct ReportProgress {
+pub(crate) struct ReportProgress {
     returned: u64,
     /// A report counts as processed once the caller says so. By default that is when it asks for
     /// more, or closes the connection. So if a process crashes while it handles a report, the
     /// recipient's next client gets that report again.
-    pub(super) processed: u64,
+    pub(crate) processed: u64,
 }
 
 impl ReportProgress {
-    pub(super) const fn on_returned(&mut self, received: &Received) {
+    pub(crate) const fn on_returned(&mut self, received: &Received) {
         if let Received::Report { number, .. } | Received::ReportsLost { last: number, .. } =
             received
         {
@@ -46,7 +46,7 @@ impl ReportProgress {
     }
 
     /// Counts the reports up to `number` as processed. Returns whether that changes anything.
-    pub(super) fn confirm_up_to(&mut self, number: u64) -> Result<bool, ConnectionError> {
+    pub(crate) fn confirm_up_to(&mut self, number: u64) -> Result<bool, ConnectionError> {
         if number > self.returned {
             return Err(ConnectionError::InvalidArgument(format!(
                 "cannot acknowledge report {number}: the last one that receive has returned is {}",
@@ -59,7 +59,7 @@ impl ReportProgress {
     }
 
     /// Counts the returned reports as processed. Returns whether that changes anything.
-    pub(super) const fn confirm(&mut self) -> bool {
+    pub(crate) const fn confirm(&mut self) -> bool {
         std::mem::replace(&mut self.processed, self.returned) != self.returned
     }
 }

@@ -66,14 +66,14 @@ impl Received {
 /// The connection never stops reading, because answers to requests arrive on the same stream as
 /// everything else. So the inbox limits itself: it drops messages, and makes `send` wait.
 #[derive(Default)]
-pub(super) struct Inbox {
+pub(crate) struct Inbox {
     queue: VecDeque<Received>,
     answer_bytes: usize,
     other_bytes: usize,
 }
 
 impl Inbox {
-    pub(super) fn push(&mut self, mut received: Received) {
+    pub(crate) fn push(&mut self, mut received: Received) {
         if received.may_be_dropped() && self.other_bytes >= LENGTH_MAX {
             if let Some(Received::Dropped { count }) = self.queue.back_mut() {
                 *count += 1;
@@ -85,17 +85,17 @@ impl Inbox {
         self.queue.push_back(received);
     }
 
-    pub(super) fn pop(&mut self) -> Option<Received> {
+    pub(crate) fn pop(&mut self) -> Option<Received> {
         let received = self.queue.pop_front()?;
         *self.bytes_of_kind(&received) -= received.stored_length();
         Some(received)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    pub(super) const fn has_room_for_answers(&self) -> bool {
+    pub(crate) const fn has_room_for_answers(&self) -> bool {
         self.answer_bytes < LENGTH_MAX
     }
 

@@ -32,21 +32,21 @@ pub fn block_on<F: Future>(mut future: Pin<&mut F>, timeout: Duration) -> Option
 }
 
 /// A time of the monotonic clock.
-pub(super) struct Deadline(Nanos);
+pub(crate) struct Deadline(Nanos);
 
 impl Deadline {
-    pub(super) fn after(timeout: Duration) -> Self {
+    pub(crate) fn after(timeout: Duration) -> Self {
         Self(os::clock::now_mono() + to_nanos(timeout))
     }
 
     /// Zero once the deadline has passed.
-    pub(super) fn remaining(&self) -> Duration {
+    pub(crate) fn remaining(&self) -> Duration {
         Duration::from_nanos((self.0 - os::clock::now_mono()).0.max(0).cast_unsigned())
     }
 }
 
 /// Spans of more than 292 years become [`Nanos::MAX`].
-pub(super) fn to_nanos(span: Duration) -> Nanos {
+pub(crate) fn to_nanos(span: Duration) -> Nanos {
     i64::try_from(span.as_nanos()).map_or(Nanos::MAX, Nanos)
 }
 

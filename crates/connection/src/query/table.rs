@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use wire::cluster::query::PAYLOAD_LENGTH_MAX;
 
-use crate::connection::ConnectionError;
+use crate::ConnectionError;
 
 pub(super) type QueryResult = Result<Vec<u8>, ConnectionError>;
 
 /// Wakers are woken and dropped only after the lock is released, because they may run any code.
 #[derive(Default)]
-pub(in crate::connection) struct QueryTable {
+pub(crate) struct QueryTable {
     /// Set by the first query. Until then the worker does not take the lock.
     is_used: AtomicBool,
     state: Mutex<State>,
@@ -92,7 +92,7 @@ impl QueryTable {
 
     /// Makes all present and later queries fail with `error`. If the connection has already ended,
     /// they fail with the earlier error instead.
-    pub(in crate::connection) fn end(&self, error: ConnectionError) {
+    pub(crate) fn end(&self, error: ConnectionError) {
         let mut state = self.lock();
         state.ended.get_or_insert(error);
         let wakers: Vec<_> = state.entries.values_mut().filter_map(|it| it.waker.take()).collect();
@@ -100,7 +100,7 @@ impl QueryTable {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    pub(in crate::connection) fn is_used(&self) -> bool {
+    pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
     }
 
@@ -136,7 +136,7 @@ impl QueryTable {
         cancelled.clear();
     }
 
-    pub(super) fn set_member_states(&self, text: String) {
+    pub(crate) fn set_member_states(&self, text: String) {
         self.lock().members = text;
     }
 

@@ -1,9 +1,10 @@
 //! [`Exchange`]: decides which bytes go to the cluster, and what the cluster's messages mean for
 //! the callers. It does no I/O, and outlives sessions.
 
-use cluster_client::OfferError;
+use cluster_client::ClusterClient;
 use cluster_client::numbered::{Answer, Numbered, TooLongAnswer};
 use cluster_client::reports::ReportReceiver;
+use cluster_client::session_loop::Messages;
 use runtime::{Nanos, Work};
 use wire::numbered::{
     AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
@@ -11,42 +12,36 @@ use wire::numbered::{
 
 use super::mailbox::WorkerEvent;
 use super::message_queue::MessageQueue;
-use super::resends::{RESEND_AFTER, Resends};
 use super::{ConnectionError, Received};
 
-/// Time until a message is offered again after back pressure. It grows to a quarter of the time
-/// that the back pressure has lasted, so that waiting clients leave the cores to the members.
-const BACK_PRESSURE_INTERVAL: Nanos = Nanos::from_millis(1);
-const BACK_PRESSURE_INTERVAL_MAX: Nanos = Nanos::from_millis(100);
+/// Time until a message without an answer is sent again.
+const RESEND_AFTER: Nanos = Nanos::from_secs(1);
 /// Before it sends numbered messages, the client asks the service to open an epoch (`OpenEpoch`).
 /// If this many of these requests get an unrelated reply, the client concludes that the
 /// service does not use numbered messages. One such reply is no proof: the service may greet each
 /// new session.
 const UNRELATED_REPLIES_MAX: u32 = 3;
 
-pub(super) struct Exchange {
+pub(crate) struct Exchange {
     /// Messages that the connection has accepted from callers. They wait here until they are
     /// offered to the cluster or put into the window of `numbering`.
-    pub(super) unsent: MessageQueue,
+    pub(crate) unsent: MessageQueue,
     /// Events for the mailbox, in the order in which they occurred.
-    pub(super) events: Vec<WorkerEvent>,
+    pub(crate) events: Vec<WorkerEvent>,
     /// `None` unless the connection receives the reports of a service's `Outbox`.
-    pub(super) report_receiver: Option<ReportReceiver>,
+    pub(crate) report_receiver: Option<ReportReceiver>,
     /// `None` if messages are sent without numbers.
     numbering: Option<Numbering>,
-    /// Since when all offers are refused.
-    refused_since: Option<Nanos>,
+    /// Whether callers have the connection, and so are told of each new session.
+    pub(crate) is_open: bool,
+    /// See [`ConnectionAgent::mute_reports`](crate::agent::ConnectionAgent::mute_reports).
+    pub(crate) are_reports_muted: bool,
 }
 
 struct Numbering {
     /// The name by which the service knows this client.
     client: i64,
-    window: usize,
     numbered: Numbered,
-    resends: Resends,
-    /// See [`Numbered::attach_to`].
-    session_id: Option<i64>,
-    allows_batches: bool,
     /// The replies to attachments in this leadership term: first to the session, then to the
     /// farewell.
     attachment_replies: u32,
@@ -66,25 +61,22 @@ struct Handshake {
 }
 
 impl Exchange {
-    pub(super) fn without_numbers() -> Self {
+    pub(crate) fn without_numbers() -> Self {
         Self {
             unsent: MessageQueue::default(),
             events: Vec::new(),
             report_receiver: None,
             numbering: None,
-            refused_since: None,
+            is_open: false,
+            are_reports_muted: false,
         }
     }
 
     /// `client` must be a random number: it is the name of this client.
-    pub(super) fn with_numbers(client: i64, window: usize) -> Self {
+    pub(crate) fn with_numbers(client: i64, window: usize) -> Self {
         let numbering = Numbering {
             client,
-            window,
             numbered: Numbered::new(client, window, RESEND_AFTER),
-            resends: Resends::NEW,
-            session_id: None,
-            allows_batches: false,
             attachment_replies: 0,
             submitted: 0,
             number_offset: 0,
@@ -94,91 +86,30 @@ impl Exchange {
     }
 
     /// Whether the service is known to understand the messages of this exchange.
-    pub(super) fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.numbering.as_ref().is_none_or(|numbering| numbering.handshake.is_none())
     }
 
     /// How many bytes the exchange adds to each message.
-    pub(super) const fn header_length(&self) -> usize {
+    pub(crate) const fn header_length(&self) -> usize {
         if self.numbering.is_some() { MARKED_HEADER_LENGTH } else { 0 }
     }
 
-    /// Marks all unanswered messages to be sent again. Called for each new session and leadership
-    /// term, with the session that the client may name to the service.
-    pub(super) fn on_new_leader(&mut self, session_id: Option<i64>, allows_batches: bool) {
-        if let Some(report_receiver) = &mut self.report_receiver {
-            report_receiver.on_new_leader();
-        }
-        if let Some(numbering) = &mut self.numbering {
-            (numbering.session_id, numbering.attachment_replies) = (session_id, 0);
-            numbering.resends = Resends::NEW;
-            numbering.numbered.on_new_leader();
-            numbering.numbered.attach_to(session_id);
-            numbering.allows_batches = allows_batches;
-            numbering.numbered.allow_batches(allows_batches);
-        }
-    }
-
     /// The last message of the connection: its name is random, so nobody will use it again.
-    pub(super) fn farewell(&self) -> Option<impl AsRef<[u8]> + use<>> {
+    pub(crate) fn farewell(&self) -> Option<impl AsRef<[u8]> + use<>> {
         self.numbering.as_ref()?.numbered.farewell()
     }
 
     /// Whether the service has executed the [farewell](Exchange::farewell).
-    pub(super) fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.numbering.as_ref().is_none_or(|it| it.attachment_replies >= 2)
-    }
-
-    /// Offers the messages that are due, until `offer` refuses one.
-    ///
-    /// # Errors
-    /// A message is too long, because the cluster lowered its length limit after the connection had
-    /// accepted the message.
-    pub(super) fn send(
-        &mut self,
-        now: Nanos,
-        mut offer: impl FnMut(&[u8]) -> Result<(), OfferError>,
-    ) -> Result<Work, ConnectionError> {
-        let mut refusal = None;
-        let mut try_offer = |message: &[u8]| {
-            refusal = offer(message).err();
-            refusal.is_none()
-        };
-        let mut work = Work::NONE;
-        if self.is_ready()
-            && let Some(report_receiver) = &mut self.report_receiver
-        {
-            work = report_receiver.poll_send(now, &mut try_offer);
-        }
-        if let Some(numbering) = &mut self.numbering {
-            work = work.and(numbering.send(&mut self.unsent, now, try_offer));
-        } else {
-            while self.unsent.front().is_some_and(&mut try_offer) {
-                self.unsent.pop_front();
-                self.events.push(WorkerEvent::Offered);
-                work.done += 1;
-            }
-        }
-        self.refused_since.take_if(|_| refusal.is_none() || work.done > 0);
-        match refusal {
-            None => Ok(work),
-            Some(error @ OfferError::MessageTooLong { .. }) => {
-                Err(ConnectionError::Failed(format!("the cluster has lowered its limit: {error}")))
-            }
-            Some(_) => {
-                let lasted = now - *self.refused_since.get_or_insert(now);
-                let interval =
-                    Nanos(lasted.0 / 4).clamp(BACK_PRESSURE_INTERVAL, BACK_PRESSURE_INTERVAL_MAX);
-                Ok(Work::done(work.done).due(now + interval))
-            }
-        }
     }
 
     /// Handles a message of the service.
     ///
     /// # Errors
     /// The message shows that the service does not fit the options of the connection.
-    pub(super) fn on_message(
+    pub(crate) fn on_message(
         &mut self,
         timestamp: i64,
         message: &[u8],
@@ -228,6 +159,41 @@ impl Exchange {
     }
 }
 
+impl Messages for Exchange {
+    fn on_new_leader(&mut self, cluster: &ClusterClient, is_new_session: bool) {
+        if let Some(report_receiver) = &mut self.report_receiver {
+            report_receiver.on_new_leader();
+        }
+        if let Some(numbering) = &mut self.numbering {
+            numbering.attachment_replies = 0;
+            Messages::on_new_leader(&mut numbering.numbered, cluster, is_new_session);
+        }
+        self.events.extend(cluster.log_identity().map(WorkerEvent::LogIdentity));
+        if let Some(session_id) = cluster.session_id().filter(|_| is_new_session && self.is_open) {
+            self.events.push(WorkerEvent::Received(Received::NewSession { session_id }));
+        }
+    }
+
+    fn send_due(&mut self, now: Nanos, mut offer: impl FnMut(&[u8]) -> bool) -> Work {
+        let mut work = Work::NONE;
+        if self.is_ready()
+            && !self.are_reports_muted
+            && let Some(report_receiver) = &mut self.report_receiver
+        {
+            work = report_receiver.poll_send(now, &mut offer);
+        }
+        if let Some(numbering) = &mut self.numbering {
+            return work.and(numbering.send(&mut self.unsent, now, offer));
+        }
+        while self.unsent.front().is_some_and(&mut offer) {
+            self.unsent.pop_front();
+            self.events.push(WorkerEvent::Offered);
+            work.done += 1;
+        }
+        work
+    }
+}
+
 impl Numbering {
     fn send(
         &mut self,
@@ -239,17 +205,11 @@ impl Numbering {
             unsent.pop_front();
             self.submitted += 1;
         }
-        let answered = self.submitted - self.numbered.waiting() as u64;
-        self.numbered.postpone_resends(self.resends.earliest(answered, now));
-        let is_overdue = self.numbered.next_deadline() <= now;
-        let sent = self.numbered.poll_send(now, offer);
-        if is_overdue && self.handshake.is_none() && self.numbered.next_deadline() > now {
-            self.resends.on_resent(now);
-        }
+        let work = self.numbered.send_due(now, offer);
         if let Some(handshake) = &mut self.handshake {
-            handshake.awaits_reply |= sent > 0;
+            handshake.awaits_reply |= work.done > 0;
         }
-        Work::done(sent).due(self.numbered.next_deadline())
+        work
     }
 
     /// Ends the handshake if `message` shows whether the service uses numbered messages.
@@ -285,9 +245,7 @@ impl Numbering {
         self.number_offset = self.submitted;
         // A random name plus 1 is as unlikely to be in use as another random name.
         self.client = self.client.wrapping_add(1);
-        self.numbered = Numbered::new(self.client, self.window, RESEND_AFTER);
-        self.numbered.attach_to(self.session_id);
-        self.numbered.allow_batches(self.allows_batches);
+        self.numbered.rename(self.client);
     }
 
     /// Whether `message` is a late refusal of a message that was sent under the previous name.
@@ -308,7 +266,7 @@ mod tests {
     /// `service` is the state of that service.
     fn round_trip(exchange: &mut Exchange, service: &mut Deduplication) {
         let mut replies = Vec::new();
-        let sent = exchange.send(Nanos(0), |message| {
+        let _ = exchange.send_due(Nanos(0), |message| {
             match service.admit(message) {
                 Admission::Execute { header, payload } => {
                     replies.push(service.answer(header, payload).to_vec());
@@ -316,9 +274,8 @@ mod tests {
                 Admission::Reply(reply) => replies.push(reply.to_vec()),
                 Admission::Ignore => {}
             }
-            Ok(())
+            true
         });
-        assert!(sent.is_ok());
         replies.iter().for_each(|reply| exchange.on_message(0, reply).unwrap());
     }
 
@@ -342,7 +299,7 @@ mod tests {
     fn only_repeated_unrelated_replies_show_that_a_service_does_not_use_numbered_messages() {
         let mut exchange = Exchange::with_numbers(77, 2);
         let mut greet_twice = |second| {
-            assert_eq!(exchange.send(Nanos::from_secs(second), |_| Ok(())).unwrap().done, 1);
+            assert_eq!(exchange.send_due(Nanos::from_secs(second), |_| true).done, 1);
             (0..2).try_for_each(|_| exchange.on_message(0, b"hello"))
         };
         assert_eq!((greet_twice(0), greet_twice(1)), (Ok(()), Ok(())));
@@ -358,20 +315,6 @@ mod tests {
     }
 
     #[test]
-    fn offers_become_rare_while_back_pressure_lasts_and_frequent_once_one_is_taken() {
-        let (mut exchange, mut now, mut passes) = (Exchange::without_numbers(), Nanos(0), 0);
-        (0..2).for_each(|_| exchange.unsent.push_back(b"message"));
-        while now < Nanos::from_secs(10) {
-            now = exchange.send(now, |_| Err(OfferError::BackPressured)).unwrap().next_deadline;
-            passes += 1;
-        }
-        assert!((100..130).contains(&passes), "{passes}");
-        let mut results = [Ok(()), Err(OfferError::BackPressured)].into_iter();
-        let work = exchange.send(now, |_| results.next().unwrap()).unwrap();
-        assert_eq!((work.done, work.next_deadline), (1, now + BACK_PRESSURE_INTERVAL));
-    }
-
-    #[test]
     fn messages_are_repeated_only_once_answers_have_stopped_and_then_more_and_more_rarely() {
         let (mut exchange, mut service) = (Exchange::with_numbers(77, 8), Deduplication::default());
         round_trip(&mut exchange, &mut service);
@@ -384,12 +327,11 @@ mod tests {
                 let Admission::Execute { header, .. } = service.admit(&message) else { panic!() };
                 exchange.on_message(0, service.answer(header, b"")).unwrap();
             }
-            let sent = exchange.send(Nanos::from_millis(500 * tick), |message| {
+            let _ = exchange.send_due(Nanos::from_millis(500 * tick), |message| {
                 messages.push(message.to_vec());
                 times.push(500 * tick);
-                Ok(())
+                true
             });
-            assert!(sent.is_ok());
         }
         assert_eq!(times, [0, 0, 0, 0, 0, 3_000, 5_000, 9_000, 13_000]);
     }
