@@ -8,6 +8,7 @@
 //! If no socket is bound to the destination port, the host refuses the datagram. A sending socket
 //! that is connected to this destination is then notified, as with ICMP.
 
+mod addresses;
 mod host;
 mod nat;
 
@@ -15,7 +16,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io;
 use std::mem;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -45,6 +46,8 @@ struct BoundSocket {
     owner: OwningAgent,
     local: SocketAddr,
     peer: Option<SocketAddr>,
+    /// Whether the socket was connected from an address that its host has lost since.
+    is_stranded: bool,
     group: Option<IpAddr>,
     reuse_address: bool,
     /// Datagrams that were not read yet, as indices of `packets`.
@@ -173,22 +176,6 @@ impl NetworkCore {
 
     pub(crate) fn hide_behind_nat(&mut self, host: HostId) {
         self.hosts[host.0].nat.get_or_insert_default();
-    }
-
-    pub(crate) fn set_name(&mut self, name: &str, addresses: &[IpAddr]) {
-        self.names.insert(name.to_owned(), addresses.to_vec());
-    }
-
-    /// Resolves a host name, or an address in text form. The addresses of a name keep the order in
-    /// which they were set. `None` if the name is unknown.
-    pub(crate) fn resolve(&self, name: &str) -> Option<Vec<IpAddr>> {
-        if let Ok(literal) = name.parse::<IpAddr>() {
-            return Some(vec![literal]);
-        }
-        if name == "localhost" {
-            return Some(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
-        }
-        self.names.get(name).filter(|addresses| !addresses.is_empty()).cloned()
     }
 
     pub(crate) fn link_mut(&mut self, from: HostId, to: HostId) -> &mut Link {
@@ -362,11 +349,7 @@ impl NetworkCore {
         let mut local = options.local;
         let network = &mut self.hosts[host.0];
         let ip = local.ip();
-        let is_local = ip.is_unspecified()
-            || ip.is_loopback()
-            || ip.is_multicast()
-            || network.addresses.contains(&ip);
-        if !is_local {
+        if !(ip.is_unspecified() || ip.is_multicast() || network.owns(ip)) {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
         if local.port() == 0 {
@@ -394,6 +377,7 @@ impl NetworkCore {
             owner,
             local,
             peer: options.connect,
+            is_stranded: false,
             group: options.group,
             reuse_address: options.reuse_address,
             inbox: VecDeque::new(),
@@ -427,7 +411,7 @@ impl NetworkCore {
 
     pub(crate) fn connect(&mut self, id: usize, peer: SocketAddr) {
         if let Some(socket) = &mut self.sockets[id] {
-            socket.peer = Some(peer);
+            (socket.peer, socket.is_stranded) = (Some(peer), false);
         }
     }
 
@@ -482,6 +466,9 @@ impl NetworkCore {
         let mut source = local;
         if local.ip().is_unspecified() || local.ip().is_multicast() {
             source.set_ip(self.hosts[host.0].source_towards(destination.ip()));
+        }
+        if socket.is_stranded || !self.hosts[host.0].owns(source.ip()) {
+            return Err(io::ErrorKind::NetworkUnreachable.into());
         }
         let ip = destination.ip();
         if ip.is_multicast() {

@@ -14,6 +14,15 @@ impl World {
         lock(&self.network).hide_behind_nat(host);
     }
 
+    /// Replaces the addresses of a host. As on Linux, sockets that are bound to an old one cannot
+    /// send any more, nor can connected sockets until they are connected again.
+    ///
+    /// # Panics
+    /// Another host has this address.
+    pub fn change_address(&mut self, host: HostId, address: IpAddr) {
+        lock(&self.network).change_address(host, address);
+    }
+
     /// Sets the faults of the link from one host to another. If `from` equals `to`, the faults
     /// apply to the host's loopback interface.
     pub fn set_link(&mut self, from: HostId, to: HostId, faults: LinkFaults) {

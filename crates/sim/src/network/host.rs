@@ -22,6 +22,10 @@ pub(super) struct HostNetwork {
 }
 
 impl HostNetwork {
+    pub(super) fn owns(&self, address: IpAddr) -> bool {
+        address.is_loopback() || self.addresses.contains(&address)
+    }
+
     pub(super) fn free_port(&mut self) -> Option<u16> {
         EPHEMERAL_PORTS.into_iter().find_map(|_| {
             let port = self.next_ephemeral;

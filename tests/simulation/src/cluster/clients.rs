@@ -54,6 +54,10 @@ pub(super) struct Clients {
     processes: BTreeMap<i64, Vec<i64>>,
     /// Length of every fourth message in bytes. With `None`, `fill_message` draws the lengths.
     pub(super) fixed_length: Option<usize>,
+    /// How often a member or a host of clients has got another address.
+    pub(super) moves: u64,
+    /// The ingress endpoints of the members at the last of these moves.
+    pub(super) ingress_endpoints: String,
     /// Memory for the content of one message, kept for the next.
     scratch: Vec<u8>,
 }

@@ -209,6 +209,8 @@ named! {
         ForeignFeed: "foreign-feed",
         /// An operator suspends the cluster, mostly while its leader is cut off, and resumes it.
         Suspend: "suspend",
+        /// A host of clients gets another address. This needs the setting `connections`.
+        NewAddress: "new-address",
     }
 }
 
@@ -239,6 +241,7 @@ impl FaultKind {
         Self::SwitchRules,
         Self::Activate,
         Self::Suspend,
+        Self::NewAddress,
     ];
 
     /// User events that put the last copy of something at risk. They are scheduled like the others.

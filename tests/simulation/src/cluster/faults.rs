@@ -66,6 +66,7 @@ impl SimulationRun {
                 self.change_lengths(kind, rng)
             }
             FaultKind::RestartClient => self.restart_client(rng),
+            FaultKind::NewAddress => self.change_client_address(rng),
             FaultKind::PauseClient => self.pause_client(rng),
             FaultKind::ChangeOptions => self.change_options(member, rng),
             FaultKind::ChangeMembers => self.change_members(rng),

@@ -9,6 +9,7 @@ use wire::counters::table::service::{FEED_GAPS, FEED_LOST, FEED_OLDEST};
 
 use super::node::DRIVER_DIRECTORY;
 use super::oracle::{Oracle, Phase};
+use super::queries::Asker;
 use super::simulation::SimulationRun;
 use crate::{counters, lock};
 
@@ -30,7 +31,7 @@ impl Default for Feed {
 }
 
 pub(super) struct Consumers {
-    client: QueryClient,
+    client: Asker,
     /// For each: its open query with the place, and when it may send the next.
     reads: [(Option<(i64, FeedPlace)>, Nanos); 2],
 }
@@ -42,7 +43,11 @@ impl Consumers {
         options.timeout = Nanos::MAX;
         let credentials = Box::new(FixedCredentials(secret.to_vec()));
         let client = QueryClient::connect(&config, options, credentials, handle, now);
-        Self { client: client.expect("the plan has valid endpoints"), reads: [(None, now.mono); 2] }
+        Self::new(Asker::Client(Box::new(client.expect("the plan has valid endpoints"))), now)
+    }
+
+    pub(super) const fn new(client: Asker, now: Now) -> Self {
+        Self { client, reads: [(None, now.mono); 2] }
     }
 
     /// Returns `None` if the client has lost its driver.
@@ -57,20 +62,20 @@ impl Consumers {
                 continue;
             }
             let place = [stored, FeedPlace::after(rng.below(stored.number() + 1))][index];
-            *open = Some((self.client.submit(&place.query(), now).ok()?, place));
+            *open = Some((self.client.submit(&place.query(), now)?, place));
             *at = now.mono + Nanos::from_millis(rng.below(PAUSES_MS[index]).cast_signed());
         }
         let work = self.client.poll(now, |id, answer| {
             let index = usize::from(self.reads[0].0.is_none_or(|open| open.0 != id));
             let Some((_, mut place)) = self.reads[index].0.take() else { return };
             let after = place.number();
-            match answer.map(|answer| place.advance(answer.payload)) {
+            match answer.map(|(_, answer)| place.advance(answer)) {
                 Ok(Ok(events)) => (after + 1..).zip(&events).for_each(|it| oracle.on_consumed(it)),
                 error => oracle.fail(format!("I-47: a consumer at {place} gets {error:?}")),
             }
             oracle.feed.iter_mut().filter(|_| index == 0).for_each(|feed| feed.place = place);
         });
-        Some(work.ok()?.due(due))
+        Some(work?.due(due))
     }
 }
 

@@ -73,6 +73,8 @@ named! {
         FeedUncommitted: "feed-uncommitted",
         /// A service looks for an idempotency key only among the last few.
         KeyForgotten: "key-forgotten",
+        /// A connection keeps its sockets when its host gets a new address.
+        ClientKeepsAddress: "client-keeps-address",
         /// The leader's own hash becomes a fingerprint, without a quorum that agrees.
         FingerprintOfLeader: "fingerprint-of-leader",
         /// Answers leave at once although the members run different builds.

@@ -31,8 +31,8 @@ impl SimulationRun {
         let host = self.add_machine();
         self.move_member(member, host);
         self.count_fault(FaultKind::ReplaceMachine);
-        if self.plan.has_queries {
-            // Clients keep their configured endpoints for queries.
+        if self.plan.has_queries && !self.plan.has_connections {
+            // Nobody tells a reader of this member alone where it has moved.
             self.kill_client_at(0, rng);
         }
     }
@@ -49,6 +49,7 @@ impl SimulationRun {
         for plan in std::iter::once(&mut self.plan).chain(options) {
             plan.machines.insert(member, host.0);
         }
+        self.on_addresses_changed();
         let state = &mut self.members[member];
         (state.host, state.has_lost_disk, state.backup) = (host, true, None);
         self.on_files_lost(member);

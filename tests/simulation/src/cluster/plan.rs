@@ -74,6 +74,8 @@ pub struct Plan {
     /// Whether the nodes also run a typed service, after all others: see [`super::shop`].
     pub(super) has_shop: bool,
     pub(super) backup: Option<BackupKind>,
+    /// Whether the clients run the agent of `ClusterConnection` in place of `ExactlyOnce`.
+    pub(super) has_connections: bool,
     /// Whether the hosts of clients are behind NAT.
     pub(super) has_nat: bool,
     /// Number of hosts with clients.
@@ -150,6 +152,7 @@ impl Plan {
             keeps_few_keys: false,
             has_reports: false,
             has_batches: false,
+            has_connections: false,
             has_nat: false,
             has_state_hashes: false,
             has_old_format: false,

@@ -169,11 +169,11 @@ impl SimulationRun {
         self.supervise_backup()?;
         for (index, slot) in self.clients.iter_mut().enumerate() {
             if slot.id.is_none() && slot.start_at <= now {
-                let host = (self.plan.members + slot.host, index == 0);
+                let is_first = index == 0;
                 let (plan, shared) = (&self.plan, (self.oracle.clone(), slot.ids.clone()));
                 let reused_name = slot.reused_name.take();
                 let id = self.world.spawn(self.client_hosts[slot.host], |ports| {
-                    vec![Box::new(ClientProcess::new(plan, host, shared, reused_name, ports))]
+                    vec![Box::new(ClientProcess::new(plan, is_first, shared, reused_name, ports))]
                 });
                 slot.id = Some(id);
             }

@@ -9,9 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::Handle;
 use cluster_client::{Config, FixedCredentials, QueryClient, QueryFailure, QueryOptions};
+use connection::{ClusterConnection, PendingQuery};
 use runtime::random::Rng;
 use runtime::{Nanos, Now, Work};
 
+use super::connections::poll_once;
 use super::oracle::{Oracle, Phase};
 
 /// Maximum number of open queries of a reader.
@@ -36,9 +38,60 @@ pub(super) struct Queries {
     pub(super) unsupported_by: BTreeSet<usize>,
 }
 
+/// Sends the queries of a reader or a consumer.
+pub(super) enum Asker {
+    Client(Box<QueryClient>),
+    Connection { connection: ClusterConnection, open: Vec<(i64, PendingQuery)>, last_id: i64 },
+}
+
+impl Asker {
+    pub(super) fn through(connection: &ClusterConnection) -> Self {
+        Self::Connection { connection: connection.clone(), open: Vec::new(), last_id: 0 }
+    }
+
+    pub(super) fn submit(&mut self, query: &[u8], now: Now) -> Option<i64> {
+        match self {
+            Self::Client(client) => client.submit(query, now).ok(),
+            Self::Connection { connection, open, last_id } => {
+                *last_id += 1;
+                open.push((*last_id, connection.start_query(query).ok()?));
+                Some(*last_id)
+            }
+        }
+    }
+
+    /// Passes on each answer with the id of its member, or -1 for a connection. Returns `None`
+    /// if the client has lost its driver.
+    pub(super) fn poll(
+        &mut self,
+        now: Now,
+        mut on_result: impl FnMut(i64, Result<(i32, &[u8]), QueryFailure>),
+    ) -> Option<Work> {
+        match self {
+            Self::Client(client) => client
+                .poll(now, |id, it| on_result(id, it.map(|it| (it.member_id, it.payload))))
+                .ok(),
+            Self::Connection { open, .. } => {
+                let count = open.len();
+                open.retain_mut(|(id, query)| {
+                    match poll_once(query) {
+                        None => return true,
+                        Some(Ok(answer)) => on_result(*id, Ok((-1, &answer))),
+                        Some(Err(it)) => {
+                            on_result(*id, Err(QueryFailure::Refused { reason: it.to_string() }))
+                        }
+                    }
+                    false
+                });
+                Some(Work::done(count - open.len()))
+            }
+        }
+    }
+}
+
 /// A client that sends queries to one member, or to all.
 pub(super) struct Reader {
-    client: QueryClient,
+    client: Asker,
     /// The only member that it asks.
     member: Option<usize>,
     /// By query id: the lowest event number that the answer may have, and when the query was sent.
@@ -47,11 +100,15 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// A reader for each member in `config`, and one that asks all of them. Only a reader of one
-    /// member goes on asking a leader that was replaced.
+    pub(super) const fn new(client: Asker, member: Option<usize>, now: Now) -> Self {
+        Self { client, member, open: BTreeMap::new(), next_submit: now.mono }
+    }
+
+    /// A reader for each member in `config`, and with `asks_all` one that asks all of them. Only a
+    /// reader of one member goes on asking a leader that was replaced.
     pub(super) fn connect_all(
         (config, secret): (&Config, &[u8]),
-        handle: &Handle,
+        (handle, asks_all): (&Handle, bool),
         rng: &mut Rng,
         now: Now,
     ) -> Vec<Self> {
@@ -68,9 +125,9 @@ impl Reader {
             let credentials = Box::new(FixedCredentials(secret.to_vec()));
             let client = QueryClient::connect(&config, options, credentials, handle.clone(), now);
             let client = client.expect("the plan has valid endpoints");
-            Self { client, member, open: BTreeMap::new(), next_submit: now.mono }
+            Self::new(Asker::Client(Box::new(client)), member, now)
         };
-        (0..).zip(single.chain([(None, all)])).map(connect).collect()
+        (0..).zip(single.chain(asks_all.then_some((None, all)))).map(connect).collect()
     }
 
     /// Checks the results, and sends the next query if it is due. Returns `None` if the client has
@@ -81,14 +138,14 @@ impl Reader {
         if is_active && now.mono >= self.next_submit {
             self.next_submit = now.mono + Nanos::from_millis(rng.below(PAUSE_MAX_MS).cast_signed());
             if self.open.len() < WINDOW {
-                let id = self.client.submit(b"", now).ok()?;
+                let id = self.client.submit(b"", now)?;
                 self.open.insert(id, (oracle.queries.highest_seen, oracle.now));
             }
         }
         let (open, member) = (&mut self.open, self.member);
         let polled = self.client.poll(now, |id, result| match (open.remove(&id), result) {
-            (Some((lowest, _)), Ok(answer)) => {
-                oracle.on_query_answered(answer.member_id, lowest, answer.payload);
+            (Some((lowest, _)), Ok((member_id, answer))) => {
+                oracle.on_query_answered(member_id, lowest, answer);
                 oracle.queries.silent_members.retain(|&it| Some(it) != member);
             }
             (Some(_), Err(QueryFailure::Timeout { .. })) => {}
@@ -99,7 +156,7 @@ impl Reader {
             let wait = oracle.now - oracle.queries.oldest_open.unwrap_or(oracle.now);
             oracle.queries.longest_wait = oracle.queries.longest_wait.max(wait);
         }
-        Some(polled.ok()?.due(if is_active { self.next_submit } else { Nanos::MAX }))
+        Some(polled?.due(if is_active { self.next_submit } else { Nanos::MAX }))
     }
 }
 

@@ -55,11 +55,15 @@ impl Recipient {
         oracle: &Oracle,
         now: Now,
     ) -> Work {
-        let is_complete = oracle.reports.get(&self.name).is_none_or(|it| it.missing() == 0);
-        if oracle.phase == Phase::Draining && is_complete {
+        if self.is_done(oracle) {
             return Work::NONE;
         }
         self.receiver.do_work(cluster, now.mono)
+    }
+
+    pub(super) fn is_done(&self, oracle: &Oracle) -> bool {
+        oracle.phase == Phase::Draining
+            && oracle.reports.get(&self.name).is_none_or(|it| it.missing() == 0)
     }
 
     /// Checks a message of the service that is no answer.
@@ -70,6 +74,12 @@ impl Recipient {
             Ok(ReportEvent::Nothing) => return,
             other => return oracle.fail(format!("I-32: client {name} gets {other:?}")),
         };
+        self.on_report(number, payload, oracle);
+        self.receiver.acknowledge(number);
+    }
+
+    pub(super) fn on_report(&mut self, number: i64, payload: &[u8], oracle: &mut Oracle) {
+        let name = self.name;
         let reports = oracle.reports.entry(name).or_default();
         // A new process gets again what the process before it had not acknowledged.
         let is_next = self.last.map_or(number <= reports.received + 1, |last| number == last + 1);
@@ -83,6 +93,5 @@ impl Recipient {
         }
         oracle.totals.reports += 1;
         self.last = Some(number);
-        self.receiver.acknowledge(number);
     }
 }

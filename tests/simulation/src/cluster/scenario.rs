@@ -82,6 +82,7 @@ impl Scenario {
         plan.is_hostile &= !plan.requires_encryption();
         let has_keys = plan.wire == Some(Wire::Keys);
         scenario.fault_events.retain(|event| has_keys || event.kind != FaultKind::ChangeKeys);
+        scenario.draw_connections(requested);
         scenario.draw_shop(requested);
         scenario.draw_threats(requested);
         lasting_faults::schedule(&mut scenario, requested);
@@ -294,6 +295,7 @@ fn apply_feature(
         "idempotency-keys" => plan.has_idempotency_keys = parse_yes_no(value)?,
         "few-keys" => plan.keeps_few_keys = parse_yes_no(value)?,
         "feed" => plan.has_feed = parse_yes_no(value)?,
+        "connections" => plan.has_connections = parse_yes_no(value)?,
         "nat" => plan.has_nat = parse_yes_no(value)?,
         "reports" => plan.has_reports = parse_yes_no(value)?,
         "batches" => plan.has_batches = parse_yes_no(value)?,
@@ -330,6 +332,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("few-keys", plan.keeps_few_keys),
         ("reports", plan.has_reports),
         ("batches", plan.has_batches),
+        ("connections", plan.has_connections),
         ("nat", plan.has_nat),
         ("hashes", plan.has_state_hashes),
         ("old-format", plan.has_old_format),

@@ -10,6 +10,7 @@
 mod backup;
 mod client_streams;
 mod clocks;
+mod connections;
 mod corruption;
 mod elections;
 mod exactly_once;
