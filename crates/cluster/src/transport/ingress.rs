@@ -138,6 +138,11 @@ impl Ingress {
         !self.streams.is_empty()
     }
 
+    /// The images on which sessions send. Others carry queries, or questions for the leader.
+    pub(crate) fn session_images(&self) -> impl Iterator<Item = CorrelationId> {
+        self.links.values().copied()
+    }
+
     /// Opens the subscriptions, once this member's election is complete. A follower receives on its
     /// own endpoint, to redirect clients to the leader. If all members share one endpoint, only the
     /// leader receives there. The leader also receives by IPC if that is allowed.

@@ -72,13 +72,13 @@ impl ProgressWatch {
         let mut observation = Observation::default();
         observation.service_position = member.service_position(now);
         observation.is_incomplete = !member.services.files.incomplete.is_empty();
-        let Member { handle, core, log, config, facts, .. } = member;
+        let Member { handle, core, log, facts, clients, .. } = member;
         observation.received_position =
             log.leader_image().and_then(|it| self.driver.received_position(handle, it));
         observation.is_out_of_memory = self.driver.is_out_of_memory(handle, now.mono);
         if core.status().is_leading() {
-            let stream_id = config.channels.ingress_stream_id;
-            observation.ingress_gap = self.ingress_gaps.duration(handle, stream_id, now.mono);
+            let images = clients.ingress.session_images();
+            observation.ingress_gap = self.ingress_gaps.duration(handle, images, now.mono);
             observation.is_log_blocked =
                 log.publisher().is_some_and(|it| it.publication().available_window() == 0);
         }

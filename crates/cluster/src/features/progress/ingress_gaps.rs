@@ -3,11 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use client::{CounterId, CounterTypeId, Handle};
+use client::{CorrelationId, CounterId, CounterTypeId, Handle};
 use runtime::Nanos;
 use wire::counters::SystemCounter;
-
-use super::is_of_stream;
 
 /// Interval of searches. A search reads the counters of all images, so it is made only while the
 /// driver asks for retransmissions.
@@ -38,13 +36,19 @@ pub(crate) struct IngressGaps {
     /// The driver's count of NAKs, and when it last rose.
     naks: (i64, Nanos),
     next_search: Nanos,
-    /// The images of the ingress stream, by registration id.
+    /// The images of sessions, by registration id.
     images: BTreeMap<i64, Image>,
 }
 
 impl IngressGaps {
-    /// For how long at least half of the active clients have had a gap.
-    pub(crate) fn duration(&mut self, handle: &Handle, stream_id: i32, now: Nanos) -> Nanos {
+    /// For how long at least half of the active sessions have had a gap. Only their
+    /// `images` count: the short queries and inquiries of a stuck client would outvote it.
+    pub(crate) fn duration(
+        &mut self,
+        handle: &Handle,
+        images: impl Iterator<Item = CorrelationId>,
+        now: Nanos,
+    ) -> Nanos {
         if self.next_search <= now {
             self.next_search = now + SEARCH_INTERVAL;
             let counter = handle.counters().reader(CounterId(SystemCounter::NaksSent.id()));
@@ -53,7 +57,7 @@ impl IngressGaps {
                 self.naks = (naks, now);
             }
             let has_gaps = naks > 0 && now < self.naks.1 + NAK_SILENCE;
-            self.update(if has_gaps { search(handle, stream_id) } else { BTreeMap::new() }, now);
+            self.update(if has_gaps { search(handle, images) } else { BTreeMap::new() }, now);
         }
         self.median_gap(now)
     }
@@ -83,15 +87,18 @@ impl IngressGaps {
     }
 }
 
-/// The counters of all images of a stream, by registration id.
-fn search(handle: &Handle, stream_id: i32) -> BTreeMap<i64, Reading> {
+/// The counters of these images, by registration id.
+fn search(handle: &Handle, images: impl Iterator<Item = CorrelationId>) -> BTreeMap<i64, Reading> {
     use CounterTypeId as Type;
-    let (all, mut found) = (handle.counters(), BTreeMap::<i64, Reading>::new());
+    let all = handle.counters();
+    let mut found: BTreeMap<_, _> = images.map(|it| (it.0, Reading::default())).collect();
     let types = [Type::RECEIVER_POSITION, Type::RECEIVER_HWM, Type::NAKS_SENT].map(Some);
     let records =
         all.ids().filter(|&id| types.contains(&all.type_id(id))).filter_map(|id| all.record(id));
-    for record in records.filter(|record| is_of_stream(&record.key, stream_id)) {
-        let ((received, highest), naks) = found.entry(record.registration_id).or_default();
+    for record in records {
+        let Some(((received, highest), naks)) = found.get_mut(&record.registration_id) else {
+            continue;
+        };
         *match record.type_id {
             Type::RECEIVER_POSITION => received,
             Type::RECEIVER_HWM => highest,

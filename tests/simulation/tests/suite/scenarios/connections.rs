@@ -1,8 +1,8 @@
-//! Scenarios in which a connection, or its cluster, gets new addresses: docs/clients/clients.md,
+//! Scenarios in which a connection loses its way to the cluster: docs/clients/clients.md,
 //! "Failures".
 
-use coracle_simulation::cluster::Failure;
 use coracle_simulation::cluster::fixture::Fixture;
+use coracle_simulation::cluster::{Failure, FaultKind};
 
 use super::TestResult;
 
@@ -68,6 +68,19 @@ fn a_client_behind_nat_that_never_queries_finds_the_new_machines() -> TestResult
         replace_all_machines(&mut fixture)?;
         fixture.await_answers(30)?;
         fixture.finish()?;
+    }
+    Ok(())
+}
+
+/// The seeds choose between the loss of all datagrams and that of long ones.
+#[test]
+fn a_leader_that_a_session_cannot_reach_gives_way_although_short_queries_arrive() -> TestResult {
+    for seed in 1..=4 {
+        let mut fixture = serving(seed, "queries yes\nshop yes")?;
+        let leader = fixture.leader()?;
+        fixture.set_message_length(3_000);
+        fixture.begin_lasting_fault(leader, FaultKind::DropIngress)?;
+        assert!(fixture.wait(3_000, |it| it.current_leader() != Some(leader))?, "seed {seed}");
     }
     Ok(())
 }
