@@ -2,11 +2,17 @@
 //! clients of different versions exchange them.
 
 use coracle_wire::cluster::operator::Operation;
-use coracle_wire::cluster::query::{FromQueryClient, MemberRead, ServiceRead, ToQueryClient};
+use coracle_wire::cluster::query::{
+    FromQueryClient, MemberRead, MembersNotice, ServiceRead, ToQueryClient,
+};
 
 fn decode(bytes: &[u8]) -> String {
-    let of_clients =
-        (FromQueryClient::decode(bytes), ToQueryClient::decode(bytes), Operation::decode(bytes));
+    let of_clients = (
+        FromQueryClient::decode(bytes),
+        ToQueryClient::decode(bytes),
+        Operation::decode(bytes),
+        MembersNotice::decode(bytes),
+    );
     format!("{:?} {:?} {of_clients:?}", MemberRead::decode(bytes), ServiceRead::decode(bytes))
 }
 
