@@ -149,7 +149,7 @@ impl ClusteredService for MemberService {
     }
 
     fn abandon_snapshot(&mut self) -> bool {
-        self.service.abandon_snapshot()
+        self.instance.service.abandon_snapshot()
     }
 
     fn on_role_change(&mut self, cluster: &mut Cluster<'_>, role: Role) {
