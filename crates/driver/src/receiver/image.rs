@@ -250,6 +250,9 @@ impl ReceiverImage {
         // Data further ahead could overwrite data that subscribers have not consumed yet.
         if end > status_position.saturating_add(i64::from(shape.term_length / 2)) {
             self.system.increment(SystemCounter::FlowControlOverRuns);
+            if datagram.is_heartbeat() {
+                self.on_heartbeat_beyond_window(position, origin, now);
+            }
             return;
         }
         if datagram.is_heartbeat() {
@@ -321,6 +324,24 @@ impl ReceiverImage {
         }
         self.prepare_log(position, position);
         self.raise_hwm(position);
+    }
+
+    /// A faster receiver has drawn the sender ahead, and this one has dropped the last data. No
+    /// further data may follow to show that gap, so the heartbeat has to.
+    #[cold]
+    fn on_heartbeat_beyond_window(&mut self, position: i64, origin: Origin<'_>, now: Nanos) {
+        let term_length = self.shared.shape.term_length;
+        let half_term = i64::from(term_length / 2);
+        let message_max = i64::from(wire::log::message_length_max(term_length));
+        let can_be_resent = position - self.contiguous_position <= half_term + message_max;
+        // A frame that begins before this position fits into the window.
+        let wanted = self.status.sent_position + half_term - message_max;
+        if self.settings.is_reliable && can_be_resent && self.has_room(wanted) {
+            self.last_packet = now;
+            self.connections.on_activity(origin, now);
+            self.prepare_log(wanted, wanted);
+            self.raise_hwm(wanted);
+        }
     }
 
     fn on_end_of_stream(&mut self, end: i64, is_revoked: bool, now: Nanos) {

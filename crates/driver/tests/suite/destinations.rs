@@ -190,6 +190,30 @@ fn the_slowest_receiver_of_a_group_limits_the_publisher_until_it_times_out() {
     assert_eq!(group.clients[0].values(CounterTypeId::FLOW_CONTROL_RECEIVERS), [1]);
 }
 
+#[test]
+fn a_receiver_gets_what_it_lost_although_a_faster_one_has_drawn_the_sender_beyond_its_window() {
+    let mut group = Group::new(3);
+    let control = "control=10.0.0.1:20000";
+    let channel = format!("aeron:udp?{control}|control-mode=dynamic|fc=max|term-length=64k");
+    let publication = group.publish(0, &channel);
+    let fast = group.subscribe(1, &format!("aeron:udp?endpoint=10.0.0.2:20001|{control}"));
+    let late = group.subscribe(2, &format!("aeron:udp?endpoint=10.0.0.3:20001|{control}"));
+    group.run(Nanos::from_secs(2));
+    let (mut fast, mut late) = (group.image(1, fast), group.image(2, late));
+    group.world.cut(group.hosts[0], group.hosts[2]);
+    for number in 0..36 {
+        publication.offer(&message(number, 992)).unwrap();
+        group.run(Nanos::from_millis(5));
+        fast.poll();
+    }
+    group.world.restore_links();
+    for _ in 0..20 {
+        group.run(Nanos::from_millis(50));
+        late.poll();
+    }
+    assert_eq!(late.messages.len(), 36);
+}
+
 /// The conductor updates all publications once a second, which must not be necessary here.
 #[test]
 fn an_idle_publication_is_disconnected_at_once_when_it_has_too_few_receivers() {
