@@ -45,7 +45,8 @@ struct Row {
 /// failed check. Returns a summary.
 ///
 /// # Errors
-/// A check has failed, a cluster does not start, or a signal has stopped the run.
+/// A check has failed, a wait misses its target, a cluster does not start, or a signal has stopped
+/// the run.
 pub(crate) fn measure(
     network: &Rc<Network>,
     setup: &Setup,
@@ -71,9 +72,8 @@ pub(crate) fn measure(
     let outcomes = || rows.iter().flat_map(|row| &row.outcomes);
     let (count, missed) = (outcomes().count(), rows.iter().filter(|it| !it.meets_target()).count());
     match outcomes().filter(|it| it.failure.is_some()).count() {
-        0 => {
-            Ok(format!("{count} trials passed, {missed} of {} faults miss the target", rows.len()))
-        }
+        0 if missed > 0 => Err(format!("{missed} of {} faults miss the target", rows.len())),
+        0 => Ok(format!("{count} trials passed")),
         failed => Err(format!("{failed} of {count} trials failed")),
     }
 }
