@@ -39,8 +39,8 @@ impl World {
     pub fn run_until(&mut self, mut condition: impl FnMut(&mut Self) -> bool, span: Nanos) -> bool {
         let end = self.now + span;
         // The test may have changed something since the last run, so all agents run once.
-        for host in &mut self.hosts {
-            host.change_count += 1;
+        if self.timer_slack == Nanos(0) {
+            self.hosts.iter_mut().for_each(|host| host.change_count += 1);
         }
         loop {
             if condition(self) {
@@ -143,6 +143,10 @@ impl World {
         stepped.wake_at = self.now + self.options.idle_max;
         if work.next_deadline != Nanos::MAX {
             stepped.wake_at = stepped.wake_at.min(host.clock.world_time_at(work.next_deadline));
+        }
+        if self.timer_slack > Nanos(0) && stepped.wake_at > self.now {
+            stepped.wake_at =
+                stepped.wake_at + Nanos((-stepped.wake_at.0).rem_euclid(self.timer_slack.0));
         }
         if work.done > 0 {
             self.trace.mix_time(self.now);

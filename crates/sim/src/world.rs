@@ -125,6 +125,8 @@ pub struct World {
     seed: u64,
     mounts: crate::disk::Mounts,
     pub(crate) options: WorldOptions,
+    /// See [`World::set_timer_slack`].
+    pub(crate) timer_slack: Nanos,
     pub(crate) now: Nanos,
     pub(crate) rng: Rng,
     /// Decides whether a power cut loses bytes that were appended to the last durable block of a
@@ -176,6 +178,7 @@ impl World {
         Self {
             seed,
             options,
+            timer_slack: Nanos(0),
             mounts: Arc::default(),
             now: Nanos(0),
             rng: Rng::new(seed, "schedule"),
@@ -492,6 +495,13 @@ impl World {
     /// Changes [`WorldOptions::tick_max`].
     pub const fn set_tick_max(&mut self, span: Nanos) {
         self.options.tick_max = span;
+    }
+
+    /// Lets agents without work wake up to `slack` after their deadlines, so that one pass serves
+    /// several deadlines, as the timer slack of an operating system does. [`World::run_until`] then
+    /// no longer wakes all agents: they see a test's changes in their next pass.
+    pub const fn set_timer_slack(&mut self, slack: Nanos) {
+        self.timer_slack = slack;
     }
 
     /// From now on each background job takes a random time between `shortest` and `longest`.

@@ -65,6 +65,7 @@ mod node;
 mod node_thread;
 mod operator;
 mod oracle;
+mod pace;
 mod pieces;
 mod plan;
 mod processes;
@@ -97,6 +98,7 @@ pub use fault_kind::FaultKind;
 pub use fixture_faults::MemberAgent;
 pub use injected_bug::InjectedBug;
 pub use minimise::{MinimisedScenario, minimise};
+pub use pace::Pace;
 pub use scenario::{FaultEvent, Scenario, ScenarioError};
 pub use totals::Totals;
 
@@ -104,7 +106,7 @@ use runtime::point::Point;
 use runtime::random::Rng;
 use simulation::SimulationRun;
 
-/// Shortest virtual length of one run.
+/// Shortest virtual length of a run with [`Pace::Fine`].
 const RUN_LENGTH_MIN: Nanos = Nanos::from_secs(60);
 /// Longest allowed virtual time without a leader, in leader heartbeat timeouts. This time counts
 /// only after faults have ended and more than half of the members have recovered.
@@ -213,7 +215,6 @@ pub fn run_scenario(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Fa
     simulation.heal(RECOVERY_TIME_MAX)?;
     if !scenario.lasting_events.is_empty() && !scenario.plan.is_hostile {
         simulation.inject_lasting_faults()?;
-        simulation.heal(RECOVERY_TIME_MAX)?;
     }
     simulation.finish(RUN_LENGTH_MIN)
 }

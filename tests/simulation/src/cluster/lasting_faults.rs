@@ -11,13 +11,13 @@ use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{HostId, LinkFaults, World};
 
-use super::Failure;
 use super::fixture::Fixture;
 use super::oracle::Phase;
 use super::plan::{FaultKind, Port, draw_index};
 use super::processes::Member;
 use super::scenario::{FaultEvent, Scenario};
 use super::simulation::SimulationRun;
+use super::{Failure, RECOVERY_TIME_MAX};
 use crate::lock;
 
 /// Longer than any run.
@@ -27,6 +27,10 @@ const LONG_STEP: Nanos = Nanos::from_secs(20);
 /// When the other faults end in a run with lasting faults, in milliseconds. Such a run then costs
 /// about as much as any other.
 const PASSING_FAULTS_END_MS: u64 = 22_000;
+/// A run has up to this many rounds of lasting faults, with a recovery between them.
+const ROUNDS_MAX: u64 = 3;
+/// The distance of two rounds in a schedule, in milliseconds.
+const ROUND_MS: u64 = 10_000;
 /// Longest datagram in bytes on a link that drops long ones. Heartbeats and votes are shorter.
 const SHORT_MTU: usize = 1_200;
 /// The numbers of the events begin here, above those of all other faults.
@@ -89,20 +93,13 @@ pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
     if kinds.is_empty() {
         return;
     }
-    let first = pick(&mut rng, &kinds);
-    let mut events = vec![(1_000, first)];
-    let concerns_all = |kind| matches!(kind, FaultKind::LongStep | FaultKind::AllSyncsSlow);
-    if !concerns_all(first) {
-        kinds.retain(|&kind| !concerns_all(kind) && !PREPARED_FAULTS.contains(&kind));
-        if scenario.plan.members == 5 && !kinds.is_empty() && rng.chance(0.4) {
-            events.push((1_000 + rng.below(5_000), pick(&mut rng, &kinds)));
-        }
-        for _ in 0..rng.below(3) {
-            events.push((1_100 + rng.below(6_000), pick(&mut rng, &DISTURBANCES)));
-        }
+    let mut events = draw_round(&mut rng, kinds.clone(), scenario.plan.members);
+    for round in 1..=rng.below(ROUNDS_MAX) {
+        let next = draw_round(&mut rng, kinds.clone(), scenario.plan.members);
+        events.push((round * ROUND_MS, FaultKind::HealLinks));
+        events.extend(next.into_iter().map(|(at, kind)| (round * ROUND_MS + at, kind)));
     }
-    events.sort_by_key(|&(at, _)| at);
-    if first == FaultKind::OneNeighbour {
+    if events.iter().any(|it| it.1 == FaultKind::OneNeighbour) {
         (scenario.plan.members, scenario.plan.listed_member_count) = (5, None);
     }
     scenario.plan.has_names |= events.iter().any(|it| it.1 == FaultKind::SilentNameServer);
@@ -115,6 +112,24 @@ pub(super) fn schedule(scenario: &mut Scenario, requested: &[FaultKind]) {
     scenario.fault_events.retain(|event| event.at < PASSING_FAULTS_END_MS);
 }
 
+/// Draws lasting faults of these kinds, and the events that occur while they last.
+fn draw_round(rng: &mut Rng, mut kinds: Vec<FaultKind>, members: usize) -> Vec<(u64, FaultKind)> {
+    let first = pick(rng, &kinds);
+    let mut events = vec![(1_000, first)];
+    let concerns_all = |kind| matches!(kind, FaultKind::LongStep | FaultKind::AllSyncsSlow);
+    if !concerns_all(first) {
+        kinds.retain(|&kind| !concerns_all(kind) && !PREPARED_FAULTS.contains(&kind));
+        if members == 5 && !kinds.is_empty() && rng.chance(0.4) {
+            events.push((1_000 + rng.below(5_000), pick(rng, &kinds)));
+        }
+        for _ in 0..rng.below(3) {
+            events.push((1_100 + rng.below(6_000), pick(rng, &DISTURBANCES)));
+        }
+    }
+    events.sort_by_key(|&(at, _)| at);
+    events
+}
+
 fn describe_time(span: Nanos) -> String {
     if span == FOREVER { "for ever".to_string() } else { format!("{} ms", span.as_millis()) }
 }
@@ -124,23 +139,36 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
 }
 
 impl SimulationRun {
+    /// Runs the rounds of lasting faults. Each [`FaultKind::HealLinks`] ends one, and the times of
+    /// the next one count from it.
+    pub(super) fn inject_lasting_faults(&mut self) -> Result<(), Failure> {
+        let events = self.scenario.lasting_events.clone();
+        let ends_round = |event: &FaultEvent| event.kind == FaultKind::HealLinks;
+        let starts =
+            [0].into_iter().chain(events.iter().filter(|it| ends_round(it)).map(|it| it.at));
+        for (round, start_ms) in events.split(ends_round).zip(starts) {
+            self.run_round(round, start_ms)?;
+            self.heal(RECOVERY_TIME_MAX)?;
+        }
+        Ok(())
+    }
+
     /// Lets the clients of a recovered cluster send again, injects the lasting faults and their
     /// events, and runs until a stall would have been noticed.
-    pub(super) fn inject_lasting_faults(&mut self) -> Result<(), Failure> {
+    fn run_round(&mut self, events: &[FaultEvent], start_ms: u64) -> Result<(), Failure> {
         self.checker.recovery = None;
         let mut oracle = lock(&self.oracle);
         (oracle.phase, oracle.fresh_answers) = (Phase::Faults, 0);
         let may_hold_replay = |event: &FaultEvent| REPLAY_FAULTS.contains(&event.kind);
-        self.lasting.awaits_purges = self.plan.snapshots.keep > 0
-            && self.scenario.lasting_events.iter().any(may_hold_replay);
-        if self.lasting.awaits_purges {
-            // The log has to grow by several segments, so that there is something to purge.
-            oracle.clients.fixed_length = Some(6_000);
-        }
+        // That wait is long, so only the first round has it.
+        self.lasting.awaits_purges =
+            self.plan.snapshots.keep > 0 && start_ms == 0 && events.iter().any(may_hold_replay);
+        // The log has to grow by several segments, so that there is something to purge.
+        oracle.clients.fixed_length = self.lasting.awaits_purges.then_some(6_000);
         drop(oracle);
         let began = self.world.elapsed();
-        for event in self.scenario.lasting_events.clone() {
-            let at = began + Nanos::from_millis(event.at.cast_signed());
+        for &event in events {
+            let at = began + Nanos::from_millis((event.at - start_ms).cast_signed());
             self.operate_until(|it| it.world.elapsed() >= at)?;
             self.inject(event)?;
         }
@@ -184,7 +212,8 @@ impl SimulationRun {
         rng: &mut Rng,
     ) -> Result<(), Failure> {
         self.count_fault(kind);
-        let role = if self.checker.leader() == Some(member) { "leader" } else { "follower" };
+        let is_leader = self.checker.leader() == Some(member);
+        let role = if is_leader { "leader" } else { "follower" };
         let mut millis = |choices: &[i64]| Nanos::from_millis(pick(rng, choices));
         let details = match kind {
             FaultKind::LongStep | FaultKind::AllSyncsSlow => {
@@ -220,6 +249,7 @@ impl SimulationRun {
         };
         let description = format!("{} on {role} {member} ({details})", kind.name());
         self.log(&description);
+        lock(&self.oracle).totals.sick_leaders += u64::from(is_leader);
         self.lasting.sick.insert(member);
         self.liveness.on_sick_member(kind, description);
         Ok(())

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use consensus::ElectionState;
 use runtime::{Nanos, Ports};
 
-use super::node::{SEGMENT_LENGTH, TERM_LENGTH};
+use super::node::SEGMENT_LENGTH;
 use super::plan::FaultKind;
 use super::simulation::SimulationRun;
 use super::{Failure, node, records};
@@ -28,8 +28,8 @@ const INGRESS_WAIT_MAX: Nanos = Nanos::from_millis(6_500);
 /// Is added if a sick leader takes a snapshot during the wait. Members are as patient with a
 /// snapshot as with a service, and a slow service that was just within the limit starts afresh.
 const SNAPSHOT_MARGIN: Nanos = Nanos::from_secs(5);
-/// A run goes on for at most this time after its last event, unless it waits for purges.
-const OBSERVATION_TIME_MAX: Nanos = Nanos::from_secs(27);
+/// How much longer than its bound a run observes a wait.
+const OBSERVATION_MARGIN: Nanos = Nanos::from_secs(2);
 /// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
 /// status of a stuck member, and 10 s for a replay that does not advance.
 const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(25);
@@ -73,7 +73,7 @@ impl Liveness {
             _ => WAIT_MAX,
         };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
-        self.in_service_since = None;
+        (self.in_service_since, self.steady_leader) = (None, None);
         self.due_purges.clear();
         self.faults.push(description);
     }
@@ -95,7 +95,7 @@ impl SimulationRun {
 
     /// Runs until a stall that began with the last event would have violated an invariant.
     pub(super) fn await_verdict(&mut self) -> Result<(), Failure> {
-        let mut span = OBSERVATION_TIME_MAX.min(self.liveness.wait_max + Nanos::from_secs(2));
+        let mut span = self.liveness.wait_max + OBSERVATION_MARGIN;
         if self.lasting.awaits_purges {
             span = span.max(LOG_GROWTH_TIME + PURGE_DELAY_MAX);
         }
@@ -178,17 +178,9 @@ impl SimulationRun {
         })
     }
 
-    fn check_leader(&mut self) -> Option<String> {
+    fn check_leader(&self) -> Option<String> {
         let (leader, term) = self.liveness.steady_leader?;
-        let views = self.checker.views();
-        let view = views[leader];
-        // A receiver ignores what lies more than half a term ahead of it, heartbeats too. Once one
-        // follower has drawn the log that far from a majority, only an election repairs that.
-        let followers = views.iter().filter(|it| !it.is_leading && it.term == term);
-        if followers.map(|it| it.append).max() > Some(view.commit + i64::from(TERM_LENGTH / 2)) {
-            self.liveness.steady_leader = None;
-            return None;
-        }
+        let view = self.checker.views()[leader];
         (!view.is_leading || view.term != term).then(|| {
             format!("I-37: member {leader} no longer leads term {term}, but all are equally slow")
         })

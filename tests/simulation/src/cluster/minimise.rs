@@ -1,5 +1,6 @@
 //! Minimises a failing scenario: removes everything that is not needed for the same failure.
 
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::plan::RECEIVER_WINDOWS;
@@ -15,6 +16,14 @@ pub struct MinimisedScenario {
     pub description: String,
     /// How many scenarios were run in the search.
     pub runs: usize,
+}
+
+impl fmt::Display for MinimisedScenario {
+    /// Writes a scenario file that begins with the failure as a comment.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let failure = self.description.lines().next().unwrap_or_default();
+        write!(f, "# {failure} ({} runs)\n{}", self.runs, self.scenario)
+    }
 }
 
 /// State of the search for a smaller scenario.
@@ -193,6 +202,13 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_minimised_scenario_can_be_read_although_its_failure_has_several_lines() {
+        let (scenario, description) = (Scenario::draw(5), "I-36: no answer\n  member 0".into());
+        let minimised = MinimisedScenario { scenario, description, runs: 9 };
+        assert_eq!(minimised.to_string().parse(), Ok(minimised.scenario));
+    }
 
     #[test]
     fn failures_that_differ_only_in_numbers_are_of_one_kind() {

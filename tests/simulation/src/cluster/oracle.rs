@@ -131,6 +131,8 @@ pub(super) struct Oracle {
     pub(super) has_batches: bool,
     /// The newest rules of the program of each member, in a run with switches.
     pub(super) programs: Vec<u32>,
+    /// The highest rules that the programs of all members of a list have had.
+    pub(super) common_rules: u32,
     /// The principal of all sessions, if the clients have a key.
     pub(super) principal: Option<&'static str>,
     /// Whether the main service has a state hash.
@@ -144,7 +146,7 @@ pub(super) struct Oracle {
     /// Ids of the timers that have fired, except negative ids, which are used again.
     fired_timers: BTreeSet<i64>,
     /// The open sessions by id, each with the time at which it was opened, in milliseconds.
-    open_sessions: BTreeMap<i64, i64>,
+    pub(super) open_sessions: BTreeMap<i64, i64>,
     /// Number of the last message of the service to itself.
     last_service_message: i64,
     /// State hash of the main service in each snapshot, by log position.
@@ -187,6 +189,7 @@ impl Oracle {
             has_batches: false,
             principal: None,
             programs: Vec::new(),
+            common_rules: 0,
             feed: None,
             keyed: None,
             keeps_few_keys: false,

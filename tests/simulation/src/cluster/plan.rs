@@ -15,6 +15,7 @@ use super::backup::BackupKind;
 use super::encryption::Wire;
 pub(super) use super::fault_kind::FaultKind;
 use super::node::TERM_LENGTH;
+use super::pace::Pace;
 
 /// The first port of member 0.
 pub(super) const BASE_PORT: u16 = 20_000;
@@ -124,6 +125,7 @@ pub struct Plan {
     /// checks that no process panics, that second processes are refused (I-26) and that no file
     /// grows without limit (I-27).
     pub(super) is_hostile: bool,
+    pub(super) pace: Pace,
 }
 
 impl Plan {
@@ -180,6 +182,7 @@ impl Plan {
             properties: Vec::new(),
             receiver_window: RECEIVER_WINDOWS[0],
             is_hostile: rng.chance(0.08),
+            pace: Pace::Fine,
         }
     }
 
@@ -205,6 +208,14 @@ impl Plan {
         self.has_feed = rng.chance(0.4);
         self.has_idempotency_keys = rng.chance(0.3);
         self.keeps_few_keys = self.has_idempotency_keys && rng.chance(0.5);
+    }
+
+    /// Draws the pace, and in a few runs a crowd of clients that each send little.
+    pub(super) fn draw_pace_and_crowd(&mut self, rng: &mut Rng) {
+        self.pace = if rng.chance(0.1) { Pace::Fine } else { Pace::Coarse };
+        if self.pace == Pace::Coarse && rng.chance(0.04) {
+            (self.client_hosts, self.clients, self.rate) = (2, 8 + draw_index(rng, 8), 2);
+        }
     }
 
     /// Whether the main service has a feed, and no option changes where or how long it is kept.

@@ -209,6 +209,7 @@ impl SimulationRun {
         let now = self.world.now(host);
         let plan = self.members[member].options.as_ref().unwrap_or(&self.plan);
         let view = self.checker.on_starting(member, plan.listed_member_count());
+        lock(&self.oracle).install_program(member, plan.listed_member_count());
         let (shared, rules) = ((view, Arc::clone(&self.oracle)), self.rules);
         let start_number = self.members[member].start_count;
         // The label seeds this choice. Rewording it would change the run of every seed.

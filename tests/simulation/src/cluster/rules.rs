@@ -45,9 +45,8 @@ impl Managed for Program {
 
 impl Oracle {
     /// `None` for a standby, and in a run without switches.
-    pub(super) fn next_program(&mut self, member: usize) -> Option<Program> {
-        let newest = self.programs.get_mut(member)?;
-        *newest += 1;
+    pub(super) fn next_program(&self, member: usize) -> Option<Program> {
+        let newest = self.programs.get(member)?;
         Some(Program { rules: 1, newest: *newest, skipped: BTreeMap::new() })
     }
 
@@ -55,17 +54,26 @@ impl Oracle {
         let Signal::Switch(rules) = signal else { return };
         program.rules = program.rules.max(rules);
         self.totals.switches += 1;
-        if self.programs.iter().any(|newest| *newest < rules) {
+        if self.common_rules < rules {
             self.fail(format!("I-46: a switch to {rules}, but members have {:?}", self.programs));
         }
+    }
+
+    /// Called before a member starts with a list of `listed` members. As the manual says, an added
+    /// member gets a program that has the rules of the others.
+    pub(super) fn install_program(&mut self, member: usize, listed: usize) {
+        let Some(newest) = self.programs.get_mut(member) else { return };
+        *newest = self.common_rules.max(*newest + 1);
+        let common = self.programs.iter().take(listed).min().copied().unwrap_or_default();
+        self.common_rules = self.common_rules.max(common);
     }
 }
 
 impl SimulationRun {
     /// Asks the leader for the rules that all members have, or for the next ones.
     pub(super) fn request_switch(&mut self, rng: &mut Rng) {
-        let common = lock(&self.oracle).programs.iter().min().copied();
-        if common.is_some_and(|common| self.request_rules(common + u32::from(rng.chance(0.5)))) {
+        let common = lock(&self.oracle).common_rules;
+        if common > 0 && self.request_rules(common + u32::from(rng.chance(0.5))) {
             self.count_fault(FaultKind::SwitchRules);
         }
     }

@@ -21,6 +21,7 @@ use runtime::random::Rng;
 use super::backup::BackupKind;
 use super::encryption::Wire;
 use super::lasting_faults;
+use super::pace::Pace;
 use super::plan::{FaultKind, Plan, RECEIVER_WINDOWS, draw_index};
 use super::retention;
 
@@ -83,6 +84,7 @@ impl Scenario {
         let has_keys = plan.wire == Some(Wire::Keys);
         scenario.fault_events.retain(|event| has_keys || event.kind != FaultKind::ChangeKeys);
         scenario.draw_connections(requested);
+        scenario.plan.draw_pace_and_crowd(&mut Rng::new(seed, "pace"));
         scenario.draw_shop(requested);
         scenario.draw_threats(requested);
         lasting_faults::schedule(&mut scenario, requested);
@@ -302,6 +304,7 @@ fn apply_feature(
         "hashes" => plan.has_state_hashes = parse_yes_no(value)?,
         "old-format" => plan.has_old_format = parse_yes_no(value)?,
         "shop" => plan.has_shop = parse_yes_no(value)?,
+        "pace" => plan.pace = Pace::from_name(value)?,
         "wire" => plan.wire = Some(Wire::from_name(value)?),
         "copy" => plan.backup = Some(BackupKind::from_name(value)?),
         "threads" => plan.threads = Some(value.parse().ok()?),
@@ -340,6 +343,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("service-process", plan.has_service_process),
     ];
     switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;
+    writeln!(f, "pace {}", plan.pace.name())?;
     plan.wire.iter().try_for_each(|wire| writeln!(f, "wire {}", wire.name()))?;
     plan.backup.iter().try_for_each(|kind| writeln!(f, "copy {}", kind.name()))?;
     if let Some(threads) = plan.threads {

@@ -21,6 +21,7 @@ use super::leaks::DriverResources;
 use super::liveness::Liveness;
 use super::node::{self, CoreView, DRIVER_DIRECTORY};
 use super::oracle::{Oracle, Phase};
+use super::pace::Pace;
 use super::plan::{FaultKind, Plan};
 use super::processes::{ClientSlot, Member};
 use super::scenario::Scenario;
@@ -37,6 +38,9 @@ const FRESH_ANSWERS_MIN: u64 = 100;
 /// How long the cluster may keep sessions of dead clients: the session timeout of 5 s, and 2 s to
 /// close the sessions.
 const SESSION_EXPIRY_TIME: Nanos = Nanos::from_secs(7);
+/// How long a run with [`Pace::Coarse`] goes on after its recovery. This exceeds the longest stall
+/// timeout, so that a needless election shows (I-21).
+const CALM_TIME: Nanos = Nanos::from_secs(3);
 /// Longest time until a driver has released the resources of clients that ended. Several timeouts
 /// of 10 s and more follow one another, such as those of clients, unfinished messages and images.
 const RELEASE_TIME_MAX: Nanos = Nanos::from_secs(40);
@@ -109,9 +113,7 @@ fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     oracle.feed = plan.has_feed.then(Default::default);
     oracle.sales = plan.has_shop.then(|| Sales::new(oracle.members.len()));
     let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
-    // The leader asks only the members in its list.
-    let lists_all = plan.listed_member_count() == plan.members && !has(FaultKind::ChangeMembers);
-    if has(FaultKind::SwitchRules) && lists_all && !plan.is_hostile && !plan.has_shop {
+    if has(FaultKind::SwitchRules) && !plan.is_hostile && !plan.has_shop {
         oracle.programs = vec![1; plan.members];
     }
     oracle
@@ -137,7 +139,7 @@ impl SimulationRun {
         let joins_without_older_terms = bug == InjectedBug::JoinWithoutOlderTerms;
         let (seed, plan) =
             (scenario.seed, Plan { joins_without_older_terms, ..scenario.plan.clone() });
-        let mut world = World::new(seed);
+        let mut world = plan.pace.new_world(seed);
         let mut rng = world.rng("begin");
         let hosts: Vec<_> = (0..plan.members + plan.client_hosts)
             .map(|host| world.add_host(&format!("host{host}"), &[Plan::address(host)]))
@@ -318,19 +320,28 @@ impl SimulationRun {
 
     /// Runs without faults until the run has lasted for at least `span`, then compares the final
     /// states and closes everything. Before the comparison, the run always continues long enough
-    /// for the sessions of dead clients to expire. A hostile run is only closed.
+    /// for the sessions of dead clients to expire. A hostile run is only closed, and one with
+    /// [`Pace::Coarse`] does not wait for `span`.
     pub(super) fn finish(mut self, span: Nanos) -> Result<Outcome, Failure> {
         let terms = self.checker.terms();
-        let end = span.max(self.world.elapsed() + SESSION_EXPIRY_TIME);
+        let clients = self.clients.len() + usize::from(self.plan.has_shop);
+        let (began, is_fine) = (self.world.elapsed(), self.plan.pace == Pace::Fine);
+        let end = (began + SESSION_EXPIRY_TIME).max(if is_fine { span } else { began });
         while self.world.elapsed() < end && !self.plan.is_hostile {
             self.run(Nanos::from_millis(200))?;
+            if !is_fine
+                && self.world.elapsed() >= began + CALM_TIME
+                && lock(&self.oracle).open_sessions.len() <= clients
+                && self.describe_missing_recovery().is_empty()
+            {
+                break;
+            }
         }
         if !self.plan.is_hostile {
             if self.checker.terms() != terms {
                 return Err(self.failure("I-21: an election after recovery".to_string()));
             }
             self.checker.check_final_logs();
-            let clients = self.clients.len() + usize::from(self.plan.has_shop);
             lock(&self.oracle).check_end(clients);
             self.check()?;
             let reasons = self.describe_missing_recovery();
@@ -396,7 +407,7 @@ impl SimulationRun {
         let end = self.world.elapsed() + LinkFaults::default().late_span + RELEASE_TIME_MAX;
         // A driver keeps a closed publication while a connected receiver has not consumed all data.
         // After a hostile run this can last forever, so such a run skips the check.
-        while !self.plan.is_hostile {
+        while !self.plan.is_hostile && self.plan.pace == Pace::Fine {
             self.world.run_for(RELEASE_CHECK_INTERVAL);
             let Some(leak) = self.find_member_leak().or_else(|| self.find_client_leak()) else {
                 break;

@@ -31,6 +31,8 @@ totals! {
     committed: "bytes committed",
     /// Leadership terms whose leader completed its election.
     leaders: "leaders",
+    /// Lasting faults that began on a leader.
+    sick_leaders: "lasting faults on a leader",
     /// Transfers of leadership that an operator requested.
     requested_transfers: "transfers of leadership on request",
     /// Transfers of leadership by a leader that was shutting down.

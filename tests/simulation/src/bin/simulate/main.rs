@@ -51,6 +51,9 @@ struct ClusterTest {
     /// failure.
     #[arg(long, value_name = "SEED")]
     minimise: Option<u64>,
+    /// Minimise the scenario of each failing seed, and write it into this directory.
+    #[arg(long, value_name = "DIRECTORY")]
+    keep: Option<PathBuf>,
     /// Print the settings and faults of this seed.
     #[arg(long, value_name = "SEED")]
     show: Option<u64>,
@@ -183,6 +186,11 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
             (outcome.trace_hash, outcome.rows(), outcome.measured_times());
         Ok(PassedSeed { trace, totals, measured_times })
     });
+    if let Some(directory) = &test.keep {
+        for &seed in &results.failed_seeds {
+            scenarios::keep_minimised(&test.draw(seed), injected, directory);
+        }
+    }
     let expectation = match test.inject {
         Some(_) => Expectation::Failure,
         None => Expectation::NoFailure(&cluster::TOTALS_PER_SEED_MIN),

@@ -29,7 +29,7 @@ pub(crate) fn print(results: Results, with_traces: bool, expectation: Expectatio
     for (name, count) in &results.totals {
         println!("{count:>12}  {name}");
     }
-    let (count, failed) = (results.count(), results.failed);
+    let (count, failed) = (results.count(), results.failed_seeds.len());
     for (name, mut measured_times) in results.measured_times {
         measured_times.sort_unstable();
         let (median, (worst, seed)) =

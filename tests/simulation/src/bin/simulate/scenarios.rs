@@ -55,14 +55,24 @@ const RUNS_MAX: usize = 600;
 pub(crate) fn print_minimised(scenario: &Scenario, bug: InjectedBug) -> ExitCode {
     match cluster::minimise(scenario, bug, RUNS_MAX) {
         Some(minimal) => {
-            println!("# {} ({} runs)", minimal.description, minimal.runs);
-            print!("{}", minimal.scenario);
+            print!("{minimal}");
             ExitCode::SUCCESS
         }
         None => {
             println!("result: seed {} does not fail", scenario.seed);
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Minimises the scenario of a failing seed, and writes it into a directory. The tests run all
+/// scenarios in `tests/simulation/failures`.
+pub(crate) fn keep_minimised(scenario: &Scenario, bug: InjectedBug, directory: &Path) {
+    let Some(minimal) = cluster::minimise(scenario, bug, RUNS_MAX) else { return };
+    let path = directory.join(format!("seed-{}.txt", scenario.seed));
+    match std::fs::write(&path, minimal.to_string()) {
+        Ok(()) => println!("kept {}", path.display()),
+        Err(error) => print!("cannot write {}: {error}\n{minimal}", path.display()),
     }
 }
 

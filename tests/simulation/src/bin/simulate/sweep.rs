@@ -45,14 +45,14 @@ pub(crate) struct Results {
     pub(crate) traces: BTreeMap<u64, u64>,
     /// By name: the length of each measured time in milliseconds, and its seed.
     pub(crate) measured_times: BTreeMap<&'static str, Vec<(i64, u64)>>,
-    pub(crate) failed: u64,
+    pub(crate) failed_seeds: Vec<u64>,
     pub(crate) elapsed: Duration,
 }
 
 impl Results {
     /// Number of seeds that were run.
     pub(crate) fn count(&self) -> u64 {
-        self.traces.len() as u64 + self.failed
+        (self.traces.len() + self.failed_seeds.len()) as u64
     }
 
     fn add(&mut self, seed: u64, passed: PassedSeed) {
@@ -106,7 +106,7 @@ fn run_seeds(
             Ok(passed) => results.add(seed, passed),
             Err(failure) => {
                 println!("{failure}\n  repeat: {}", sweep.repeat_command(seed));
-                results.failed += 1;
+                results.failed_seeds.push(seed);
             }
         }
     }
@@ -115,7 +115,8 @@ fn run_seeds(
 fn next_seed(sweep: &Sweep, results: &mut Results) -> Option<u64> {
     let index = results.next_index;
     results.next_index += 1;
-    let is_finished = index >= sweep.count || sweep.stops_at_failure && results.failed > 0;
+    let is_finished =
+        index >= sweep.count || sweep.stops_at_failure && !results.failed_seeds.is_empty();
     if is_finished { None } else { sweep.first.checked_add(index) }
 }
 
@@ -146,7 +147,7 @@ mod tests {
                 measured_times: vec![("time", 3)],
             }),
         });
-        assert_eq!((results.count(), results.failed), (10, 2));
+        assert_eq!((results.count(), results.failed_seeds.len()), (10, 2));
         assert_eq!(results.totals, [("runs", 8)]);
         assert_eq!(
             results.traces.keys().copied().collect::<Vec<_>>(),
