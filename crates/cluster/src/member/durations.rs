@@ -7,6 +7,9 @@ use runtime::{Nanos, Now};
 use super::Member;
 use super::counters::Gauge;
 
+/// Longest time for which a leader serves its clients before it accepts a further snapshot.
+const SNAPSHOT_PAUSE_MAX: Nanos = Nanos::from_secs(5);
+
 pub(super) struct Durations {
     pub(super) stalls: StallTracker,
     /// Start time of the snapshot that is being taken.
@@ -17,13 +20,16 @@ impl Durations {
     /// Updates the counters for slow duty cycles and snapshots: how many took longer than their
     /// thresholds, and the longest times.
     pub(super) fn measure(&mut self, member: &mut Member, now: Now) {
-        let Member { core, gauges, config, .. } = member;
+        let Member { core, gauges, config, facts, .. } = member;
         let stall = self.stalls.on_pass(now);
         if let Some(longest) = stall.new_longest {
             gauges.update(Gauge::MaxCycleTime, |_| longest.0);
         }
         if stall.exceeded {
             gauges.update(Gauge::CyclesExceeded, |count| count + 1);
+        }
+        if let Some(began) = self.snapshot_began.filter(|_| core.status().is_leading()) {
+            facts.next_snapshot_at = now.mono + (now.mono - began).min(SNAPSHOT_PAUSE_MAX);
         }
         if core.status().module_state() == ModuleState::Snapshot {
             self.snapshot_began.get_or_insert(now.mono);

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
-use consensus::{Extension, Input, Outcome};
+use consensus::{Extension, Input, Outcome, Toggle};
 use runtime::{Halt, Now, Work};
 use wire::counters::table::member::UNAUTHORISED;
 
+use super::counters::Gauge;
 use super::{Member, event_log, failed, halt};
 use crate::features::Features;
 use crate::log::archive::LogFault;
@@ -97,6 +98,10 @@ pub(super) fn less_frequent(member: &mut Member, now: Now) -> Work {
         member.counters.add(UNAUTHORISED, count);
     }
     peers.poll_refusals(|id| core.handle(now, Input::PortUnreachable(id)));
+    let toggle = gauges.get_mut(Gauge::ControlToggle).map(|it| it.get());
+    if now.mono < facts.next_snapshot_at && toggle == Some(Toggle::Snapshot as i64) {
+        return Work::NONE.due(due).due(facts.next_snapshot_at);
+    }
     let Some(request) = gauges.take_request() else { return Work::NONE.due(due) };
     events.log_all(|| [event_log::requested(request)]);
     core.handle(now, Input::Control(request));

@@ -85,6 +85,9 @@ pub(crate) struct Facts {
     pub(crate) storage_failure: Option<String>,
     /// Authorised requests for files of this member, until they are passed to its containers.
     pub(crate) file_requests: FileRequests,
+    /// The leader begins no snapshot before this time. Otherwise the messages that have waited
+    /// through the last one could wait through any number of further ones.
+    pub(crate) next_snapshot_at: Nanos,
     service_positions: ServicePositions,
 }
 

@@ -298,7 +298,8 @@ impl Retention {
             member_count: consensus.members.len(),
             quorum: consensus.quorum(),
             accepts_requests: core.status().toggle() == Toggle::Neutral
-                && core.status().module_state() == ModuleState::Active,
+                && core.status().module_state() == ModuleState::Active
+                && now.mono >= member.facts.next_snapshot_at,
             is_requested,
             request_position: core.status().follower_snapshot_position(),
             result_by_all: result_by_all.as_ref(),

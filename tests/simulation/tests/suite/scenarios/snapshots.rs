@@ -2,6 +2,7 @@
 //! lists: `s_77` is S-77.
 
 use coracle_simulation::cluster::fixture::Fixture;
+use runtime::Nanos;
 
 use super::TestResult;
 
@@ -50,4 +51,26 @@ fn s_77_a_leader_names_the_members_without_the_newest_snapshot() -> TestResult {
     fixture.start(absent);
     fixture.finish()?;
     Ok(())
+}
+
+#[test]
+fn clients_are_served_between_slow_snapshots_that_are_requested_without_a_pause() -> TestResult {
+    let mut fixture = Fixture::with_settings(1, 3, "snapshots 0\nsync all\nrate 100\npace coarse")?;
+    fixture.await_answers(10)?;
+    for member in 0..3 {
+        let host = fixture.host(member);
+        fixture.world().slow_syncs(host, Nanos::from_millis(100));
+    }
+    let (snapshots, mut steps_with_answers) = (fixture.snapshots(), 0);
+    for _ in 0..40 {
+        let answered = fixture.answered();
+        for _ in 0..50 {
+            fixture.request_snapshot();
+            fixture.run(5)?;
+        }
+        steps_with_answers += usize::from(fixture.answered() > answered);
+    }
+    assert!(fixture.snapshots() > snapshots + 2);
+    assert!(steps_with_answers >= 15, "{steps_with_answers}");
+    fixture.finish().map(drop)
 }
