@@ -41,6 +41,19 @@ fn no_acknowledged_message_is_lost_and_none_is_executed_twice() {
 }
 
 #[test]
+fn each_scenario_that_has_failed_once_passes() {
+    let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/failures")).unwrap();
+    let paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+    assert!(!paths.is_empty());
+    for path in paths {
+        let scenario = std::fs::read_to_string(&path).unwrap().parse().unwrap();
+        if let Err(failure) = run_scenario(&scenario, InjectedBug::None) {
+            panic!("{}: {}", path.display(), failure.description);
+        }
+    }
+}
+
+#[test]
 fn two_runs_of_a_seed_are_equal() {
     assert_eq!(run(3, InjectedBug::None), run(3, InjectedBug::None));
 }
