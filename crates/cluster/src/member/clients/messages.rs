@@ -159,7 +159,7 @@ impl ClientMessageHandler<'_> {
                 match self.core.admit(session, term, self.now) {
                     Admit::Append(header) => header,
                     Admit::Drop => return IngressOutcome::Done,
-                    Admit::Wait => return IngressOutcome::Wait,
+                    Admit::Wait => return self.leave_waiting(session, term),
                 }
             }
         };
@@ -169,7 +169,7 @@ impl ClientMessageHandler<'_> {
                 self.run = Some(MessageRun { header, end });
                 IngressOutcome::Of(session)
             }
-            Ok(_) => IngressOutcome::Wait,
+            Ok(_) => self.leave_waiting(session, term),
             Err(error) if error.affects_only_this_message() => {
                 let length_max = log.longest_message();
                 self.refuse_long_message(session, payload.len(), length_max);
@@ -180,6 +180,20 @@ impl ClientMessageHandler<'_> {
                 IngressOutcome::Wait
             }
         }
+    }
+
+    /// Leaves a message in its stream. It counts as a keep-alive, because those that the client
+    /// sends wait behind it.
+    #[cold]
+    fn leave_waiting(
+        &mut self,
+        session: ClusterSessionId,
+        term: LeadershipTermId,
+    ) -> IngressOutcome {
+        self.end_run();
+        let keep_alive = Request::KeepAlive { leadership_term_id: term, session };
+        self.core.handle(self.now, Input::Ingress(keep_alive));
+        IngressOutcome::Wait
     }
 
     /// Whether the sender may speak for a session. The core deals with unknown sessions.

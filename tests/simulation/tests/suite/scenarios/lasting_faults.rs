@@ -2,6 +2,7 @@
 
 use coracle_simulation::cluster::FaultKind;
 use coracle_simulation::cluster::fixture::Fixture;
+use runtime::Nanos;
 
 use super::TestResult;
 
@@ -84,5 +85,20 @@ fn a_log_that_catch_ups_have_filled_goes_on_once_the_link_or_another_member_is_b
         fixture.start(down);
         fixture.finish()?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_session_does_not_time_out_while_its_messages_wait_for_a_full_log() -> TestResult {
+    let mut fixture =
+        Fixture::with_settings(3, 3, "sync data\nsnapshots 0\nrate 100\npace coarse")?;
+    fixture.await_answers(50)?;
+    fixture.set_message_length(7_000);
+    for member in 0..3 {
+        let host = fixture.host(member);
+        fixture.world().slow_syncs(host, Nanos::from_secs(8));
+    }
+    fixture.run(7_500)?;
+    assert_eq!(fixture.finish()?.totals.sessions_lost, 0);
     Ok(())
 }
