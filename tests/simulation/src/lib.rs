@@ -11,10 +11,6 @@
 
 #![forbid(unsafe_code)]
 
-// The derive macros of typed services name `::coracle::typed`.
-extern crate self as coracle;
-extern crate typed;
-
 pub mod cluster;
 mod counters;
 pub mod crash_images;

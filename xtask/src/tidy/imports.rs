@@ -14,8 +14,8 @@ struct Crate {
 
 /// The lowest crates. Tests of all crates above layer 2 may use them.
 const LOWEST: [&str; 3] = ["wire", "memory", "runtime"];
-/// The crates of layers 0 to 6 except `os`, and the client that users run.
-const SIMULATED: [&str; 18] = [
+/// The crates of layers 0 to 6 except `os`, and the client and the monitor that users run.
+const SIMULATED: [&str; 19] = [
     "security",
     "wire",
     "memory",
@@ -34,6 +34,7 @@ const SIMULATED: [&str; 18] = [
     "order-book",
     "sim",
     "connection",
+    "coracle",
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.

@@ -1,7 +1,7 @@
 //! [`Counters`]: a copy of the counters of a driver. docs/reference/counters.md describes types and
 //! keys.
 
-use memory::counters::CounterRecord;
+use memory::counters::{CounterRecord, CountersReader};
 use wire::counters::{CounterTypeId, StreamKey, SystemCounter};
 
 use crate::inspect::directory::DriverDirectory;
@@ -15,7 +15,10 @@ impl Counters {
         driver: &DriverDirectory,
         is_wanted: impl Fn(CounterTypeId) -> bool,
     ) -> Self {
-        let all = driver.counters();
+        Self::copy(driver.counters(), is_wanted)
+    }
+
+    pub(super) fn copy(all: &CountersReader, is_wanted: impl Fn(CounterTypeId) -> bool) -> Self {
         let ids = all.ids().filter(|&id| all.type_id(id).is_some_and(&is_wanted));
         Self(ids.filter_map(|id| all.record(id)).collect())
     }

@@ -45,6 +45,8 @@ pub use marks::{MarkFile, cluster_mark_files, errors_in_mark_file, linked_direct
 #[doc(hidden)]
 pub use member::consensus_status;
 pub use observer::Observer;
+#[doc(hidden)]
+pub use observer::is_member_ready;
 pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{

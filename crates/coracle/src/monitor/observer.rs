@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::counters::Gauge;
+use memory::counters::CountersReader;
 use os::files::OsFiles;
 use runtime::Now;
 use runtime::files::Files as _;
@@ -323,6 +324,28 @@ impl Observer {
             consensus,
         })
     }
+}
+
+/// The verdict of `/ready` on a member whose parts all run, from its counters alone. Simulations
+/// have these counters, but no files of the operating system.
+#[doc(hidden)]
+#[must_use]
+pub fn is_member_ready(counters: &CountersReader, member_id: i32, now: Now) -> bool {
+    let counters = Counters::copy(counters, |type_id| !UNUSED_STREAM_TYPES.contains(&type_id));
+    let Some(module) = MemberCounters::find(&counters, None) else { return false };
+    let member = MemberStatus {
+        is_running: true,
+        directory: None,
+        cluster_id: module.cluster_id(),
+        member_id: Some(member_id),
+        process_id: None,
+        start_time_ms: None,
+        consensus: Some(module.status(Some(member_id), &Peers::default(), now)),
+    };
+    let feeds = super::feed::read(&counters, Some(member.cluster_id));
+    let mut status = Status { member: Some(member), feeds, ..Status::default() };
+    judge(&mut status, None, &History::default());
+    status.is_ready
 }
 
 fn encryption_status(counters: &Counters) -> Option<EncryptionStatus> {

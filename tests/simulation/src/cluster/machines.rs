@@ -21,8 +21,7 @@ impl SimulationRun {
             || replaced + 1 >= self.plan.quorum()
             || self.plan.listed_member_count() < self.members.len()
             || self.checker.is_corrupt(member)
-            || !self.can_lose_disk(member)
-            || !self.can_lose_pieces(member)
+            || !self.may_operator_replace(member)
         {
             return;
         }

@@ -381,6 +381,7 @@ impl Oracle {
                 (!is_new).then(|| format!("I-18: session {session} opened twice"))
             }
             Event::Closed { session } => {
+                self.log(format_args!("session {session} is closed"));
                 let was_open = self.open_sessions.remove(&session).is_some();
                 (!was_open).then(|| format!("I-18: session {session} closed without being open"))
             }

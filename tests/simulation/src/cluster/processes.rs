@@ -343,7 +343,7 @@ impl SimulationRun {
     }
 
     /// Like [`Self::can_lose_disk`], but the member itself may be the leader.
-    pub(super) fn are_others_up_to_date(&self, member: usize) -> bool {
+    fn are_others_up_to_date(&self, member: usize) -> bool {
         let committed = lock(&self.oracle).committed;
         let views = self.checker.views();
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
@@ -354,9 +354,10 @@ impl SimulationRun {
                 && !self.checker.is_corrupt(other)
                 && view.term == term
                 && view.append >= committed
-                && self.is_ready(other)
+                && view.is_election_closed()
         };
-        (0..views.len()).filter(|it| *it != member).all(is_up_to_date)
+        let mut others = (0..views.len()).filter(|it| *it != member);
+        others.clone().all(is_up_to_date) && others.all(|other| self.is_ready(other))
     }
 
     /// Restarts processes that ended by themselves, and ends disk faults whose time is over.

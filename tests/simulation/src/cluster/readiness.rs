@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use runtime::Ports;
 use runtime::random::Rng;
 use sim::{Image, World};
-use wire::counters::table::service::{FEED_GAPS, FEED_LOST, FEED_WRITE_FAILURE};
+use wire::counters::table::service::FEED_LOST;
 
 use super::feed::FILE_LENGTH;
 use super::node::DRIVER_DIRECTORY;
@@ -29,9 +29,7 @@ impl SimulationRun {
     pub(super) fn replace_due_disk(&mut self) {
         let Some(&member) = self.due_disks.last() else { return };
         if self.plan.listed_member_count() < self.members.len()
-            || self.checker.leader().is_none()
-            || !self.are_others_up_to_date(member)
-            || !self.can_lose_pieces(member)
+            || !self.may_operator_replace(member)
         {
             return;
         }
@@ -45,16 +43,22 @@ impl SimulationRun {
         self.count_fault(FaultKind::DisksInTurn);
     }
 
-    /// Whether a member is in service, and its counters say that it has the feed.
+    /// Whether the manual lets an operator take this member's disk: all others are ready. The test
+    /// adds only what no member can know, which is whether a disk has a fault that has not shown yet.
+    pub(super) fn may_operator_replace(&self, member: usize) -> bool {
+        let is_reliable =
+            |it: usize| self.members[it].last_synced.is_none() && !self.checker.is_corrupt(it);
+        let mut others = (0..self.members.len()).filter(|&it| it != member);
+        others.all(|it| is_reliable(it) && self.is_ready(it)) && self.can_lose_pieces(member)
+    }
+
+    /// Whether a member runs, and the product's monitor calls it ready.
     pub(super) fn is_ready(&self, member: usize) -> bool {
-        let view = self.checker.views()[member];
-        let has_feed = || {
-            counters::open(&self.ports_of(member), DRIVER_DIRECTORY).is_ok_and(|counters| {
-                let obstacles = [FEED_GAPS.type_id, FEED_WRITE_FAILURE.type_id];
-                !counters.records().any(|it| obstacles.contains(&it.type_id) && it.value > 0)
-            })
-        };
-        view.is_election_closed() && view.is_recovered && !view.has_halted && has_feed()
+        let state = &self.members[member];
+        let (id, now) = (i32::try_from(member).unwrap_or_default(), self.world.now(state.host));
+        state.id.is_some_and(|process| self.world.halts(process).is_empty())
+            && counters::open(&self.ports_of(member), DRIVER_DIRECTORY)
+                .is_ok_and(|counters| coracle::monitor::is_member_ready(&counters, id, now))
     }
 
     /// Checks each member when it is first ready after a start of its services.
@@ -64,7 +68,10 @@ impl SimulationRun {
         }
         for (member, view) in self.checker.views().into_iter().enumerate() {
             let start = (self.members[member].start_count, view.starts);
-            if self.members[member].ready_start == start || !self.is_ready(member) {
+            if self.members[member].ready_start == start
+                || !view.is_election_closed()
+                || !self.is_ready(member)
+            {
                 continue;
             }
             self.members[member].ready_start = start;
