@@ -54,6 +54,10 @@ pub(super) struct Clients {
     processes: BTreeMap<i64, Vec<i64>>,
     /// Length of every fourth message in bytes. With `None`, `fill_message` draws the lengths.
     pub(super) fixed_length: Option<usize>,
+    /// Until this time, clients send at many times their rate.
+    pub(super) burst_until: Nanos,
+    /// A client with this many unanswered messages submits no further one.
+    pub(super) backlog_max: Option<i64>,
     /// How often a member or a host of clients has got another address.
     pub(super) moves: u64,
     /// The ingress endpoints of the members at the last of these moves.

@@ -211,6 +211,8 @@ named! {
         Suspend: "suspend",
         /// A host of clients gets another address. This needs the setting `connections`.
         NewAddress: "new-address",
+        /// For a moment, each client sends hundreds of messages a second.
+        Burst: "burst",
     }
 }
 
@@ -242,6 +244,7 @@ impl FaultKind {
         Self::Activate,
         Self::Suspend,
         Self::NewAddress,
+        Self::Burst,
     ];
 
     /// User events that put the last copy of something at risk. They are scheduled like the others.

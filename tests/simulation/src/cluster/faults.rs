@@ -62,8 +62,8 @@ impl SimulationRun {
             FaultKind::ShiftClock | FaultKind::ClockDrift => self.change_clock(kind, member, rng),
             FaultKind::KillClient => self.kill_client(rng),
             FaultKind::ReplaceDisk => self.replace_disk(event.number, member, rng),
-            FaultKind::MessageLengths | FaultKind::OversizedMessages => {
-                self.change_lengths(kind, rng)
+            FaultKind::MessageLengths | FaultKind::OversizedMessages | FaultKind::Burst => {
+                self.change_load(kind, rng)
             }
             FaultKind::RestartClient => self.restart_client(rng),
             FaultKind::NewAddress => self.change_client_address(rng),

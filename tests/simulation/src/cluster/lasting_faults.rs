@@ -31,6 +31,8 @@ const PASSING_FAULTS_END_MS: u64 = 22_000;
 const ROUNDS_MAX: u64 = 3;
 /// The distance of two rounds in a schedule, in milliseconds.
 const ROUND_MS: u64 = 10_000;
+/// About how many messages of all clients may wait for their answers while faults last.
+const BACKLOG_MAX: i64 = 64;
 /// Longest datagram in bytes on a link that drops long ones. Heartbeats and votes are shorter.
 const SHORT_MTU: usize = 1_200;
 /// The numbers of the events begin here, above those of all other faults.
@@ -165,6 +167,8 @@ impl SimulationRun {
             self.plan.snapshots.keep > 0 && start_ms == 0 && events.iter().any(may_hold_replay);
         // The log has to grow by several segments, so that there is something to purge.
         oracle.clients.fixed_length = self.lasting.awaits_purges.then_some(6_000);
+        // No bound holds for the wait in a queue that may have any length.
+        oracle.clients.backlog_max = Some(BACKLOG_MAX / self.clients.len().max(4) as i64);
         drop(oracle);
         let began = self.world.elapsed();
         for &event in events {
@@ -365,6 +369,10 @@ impl SimulationRun {
             } else {
                 self.lasting.blocked_ports.push((from, to, Port::Ingress.of(member)));
             }
+        }
+        if is_by_length {
+            // A leader stays while it gets the messages of most clients.
+            lock(&self.oracle).clients.fixed_length.get_or_insert(SHORT_MTU + 100);
         }
         self.set_filter();
         if is_by_length { "long datagrams" } else { "all datagrams" }.to_string()

@@ -4,7 +4,7 @@
 //! - I-36: while a majority of the members is sound and runs, each message and each query is
 //!   answered in time.
 //! - I-37: if all members are equally slow, the leader stays.
-//! - I-38: sound members purge their logs.
+//! - I-38: sound members come into service, and purge their logs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,15 +19,11 @@ use crate::lock;
 
 /// Longest time that a message may wait for its answer.
 const WAIT_MAX: Nanos = Nanos::from_secs(5);
-/// The same if a service is sick, or a disk or core is slow. Members are more patient with a
-/// service: see docs/internals/progress.md.
+/// The same if a service is sick, a disk or core is slow, or a sick leader takes a snapshot.
+/// Members are more patient with a service: see docs/internals/progress.md.
 const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
-/// The same if clients do not reach a member. After a late answer a client waits for 2.8 s until it
-/// asks who leads. The stall timeout, of up to 2.4 s, begins with the first redirect 0.3 s later.
-const INGRESS_WAIT_MAX: Nanos = Nanos::from_millis(6_500);
-/// Is added if a sick leader takes a snapshot during the wait. Members are as patient with a
-/// snapshot as with a service, and a slow service that was just within the limit starts afresh.
-const SNAPSHOT_MARGIN: Nanos = Nanos::from_secs(5);
+/// Longest time for which each sick member may keep a sound one out of service.
+const EXCLUSION_MAX: Nanos = Nanos::from_secs(25);
 /// How much longer than its bound a run observes a wait.
 const OBSERVATION_MARGIN: Nanos = Nanos::from_secs(2);
 /// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
@@ -51,9 +47,8 @@ pub(super) struct Liveness {
     in_service_since: Option<Nanos>,
     /// When a sick leader was last seen in a snapshot.
     sick_snapshot_at: Option<Nanos>,
-    /// When a sick leader last finished a snapshot. A slow service catches up at each one, and is
-    /// measured afresh: see docs/concepts/guarantees.md, "What is not noticed".
-    sick_snapshot_end: Nanos,
+    /// Since when all sound members run, and a sick leader keeps one of them out of service.
+    exclusion_since: Option<Nanos>,
     /// The leader and its term, if all members are equally slow.
     steady_leader: Option<(usize, i64)>,
     /// Times at which all sound members had the snapshots for a purge, and up to which position.
@@ -66,16 +61,21 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
-        use FaultKind::{DropIngress, HungService, SlowIo, SlowService, SlowSync, Starved};
+        use FaultKind::{HungService, SlowIo, SlowService, SlowSync, Starved};
         let wait_max = match kind {
             HungService | SlowService | SlowSync | SlowIo | Starved => PATIENT_WAIT_MAX,
-            DropIngress => INGRESS_WAIT_MAX,
             _ => WAIT_MAX,
         };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
         (self.in_service_since, self.steady_leader) = (None, None);
         self.due_purges.clear();
         self.faults.push(description);
+    }
+
+    /// How long a request that was submitted at this time may wait.
+    fn bound(&self, submitted: Nanos) -> Nanos {
+        let meets_snapshot = self.sick_snapshot_at >= Some(submitted);
+        if meets_snapshot { self.wait_max.max(PATIENT_WAIT_MAX) } else { self.wait_max }
     }
 
     pub(super) fn end(&mut self) {
@@ -95,15 +95,14 @@ impl SimulationRun {
 
     /// Runs until a stall that began with the last event would have violated an invariant.
     pub(super) fn await_verdict(&mut self) -> Result<(), Failure> {
-        let mut span = self.liveness.wait_max + OBSERVATION_MARGIN;
-        if self.lasting.awaits_purges {
-            span = span.max(LOG_GROWTH_TIME + PURGE_DELAY_MAX);
-        }
+        let purge_time =
+            if self.lasting.awaits_purges { LOG_GROWTH_TIME + PURGE_DELAY_MAX } else { Nanos(0) };
         let began = self.world.elapsed();
         let is_decided = |it: &Self| {
             let since = it.liveness.majority_since.map(|since| since.max(began));
-            let margin = it.liveness.sick_snapshot_at.map_or(Nanos(0), |_| SNAPSHOT_MARGIN);
-            let is_over = |at| it.world.elapsed() > at + span + margin;
+            let span = purge_time.max(it.liveness.bound(Nanos(0)) + OBSERVATION_MARGIN);
+            let is_over =
+                |at| it.world.elapsed() > at + span && it.liveness.exclusion_since.is_none();
             it.liveness.faults.is_empty() || since.is_some_and(is_over)
         };
         self.operate_until(|it| is_decided(it) || it.world.elapsed() > began + VERDICT_TIME_MAX)?;
@@ -124,6 +123,7 @@ impl SimulationRun {
         let violation = self
             .check_answers()
             .or_else(|| self.check_leader())
+            .or_else(|| self.check_exclusion())
             .or_else(|| self.check_differing_states(self.liveness.in_service_since))
             .or_else(|| self.check_due_purges());
         if let Some(violation) = violation {
@@ -152,11 +152,7 @@ impl SimulationRun {
         let is_in_sick_snapshot = self.checker.leader().is_some_and(|leader| {
             self.lasting.sick.contains(&leader) && self.checker.views()[leader].is_in_snapshot
         });
-        let is_leader_sick = self.is_leader_sick();
         let liveness = &mut self.liveness;
-        if is_leader_sick && !is_in_sick_snapshot && liveness.wait_max >= PATIENT_WAIT_MAX {
-            liveness.sick_snapshot_end = liveness.sick_snapshot_at.unwrap_or_default();
-        }
         liveness.sick_snapshot_at =
             liveness.sick_snapshot_at.max(is_in_sick_snapshot.then_some(now));
         liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
@@ -168,9 +164,7 @@ impl SimulationRun {
         if !self.lasting.sick.is_empty() {
             liveness.longest_wait = liveness.longest_wait.max(Some(wait));
         }
-        let is_patient = liveness.sick_snapshot_at >= Some(submitted);
-        let margin = if is_patient { SNAPSHOT_MARGIN } else { Nanos(0) };
-        (wait.min(now - liveness.sick_snapshot_end) > liveness.wait_max + margin).then(|| {
+        (wait > liveness.bound(submitted)).then(|| {
             format!(
                 "I-36: no answer to a {request} for {} ms from a sound majority",
                 wait.as_millis()
@@ -186,12 +180,24 @@ impl SimulationRun {
         })
     }
 
+    fn check_exclusion(&mut self) -> Option<String> {
+        let (now, sound) = (self.world.elapsed(), self.sound_members());
+        let is_one_out = self.is_leader_sick()
+            && sound.iter().all(|&it| self.members[it].id.is_some())
+            && self.sound_members_in_service() < sound.len();
+        let since = &mut self.liveness.exclusion_since;
+        *since = is_one_out.then(|| since.unwrap_or(now));
+        let time = now - (*since)?;
+        (time.0 > EXCLUSION_MAX.0 * self.lasting.sick.len() as i64).then(|| {
+            format!("I-38: a sick leader has kept a sound member out for {} ms", time.as_millis())
+        })
+    }
+
     fn check_due_purges(&mut self) -> Option<String> {
         let (now, sound) = (self.world.elapsed(), self.sound_members());
         let oldest_kept = usize::try_from(self.plan.snapshots.keep).ok()?.checked_sub(1)?;
         let is_one_down = sound.iter().any(|&it| self.members[it].id.is_none());
-        // A sick leader may stay as long as it reaches a majority. The others cannot follow it.
-        let is_one_cut_off = self.is_leader_sick() && self.sound_members_in_service() < sound.len();
+        let is_one_cut_off = self.liveness.exclusion_since.is_some();
         if !self.lasting.awaits_purges || is_one_down || is_one_cut_off {
             self.liveness.due_purges.clear();
             return None;

@@ -11,6 +11,8 @@ use super::oracle::{Oracle, Phase};
 
 /// Maximum number of unanswered messages of a client with a fixed window.
 pub(super) const WINDOW: usize = 16;
+/// In a burst, a client sends at this multiple of its rate.
+const BURST_FACTOR: u64 = 50;
 
 /// Sends numbered messages.
 pub(super) trait Commands {
@@ -41,6 +43,8 @@ pub(super) struct Load {
     rate: u64,
     /// Number of the next message, counted from 1.
     next_number: i64,
+    /// Number of the last message that has its answer.
+    answered: i64,
     /// When the next messages are submitted.
     next_submit: Nanos,
     /// Number of the first message that was submitted after faults had ended. The cluster counts as
@@ -50,12 +54,20 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn new(process: i64, rate: u64, now: Now) -> Self {
-        Self { process, rate, next_number: 1, next_submit: now.mono, first_fresh_number: None }
+        Self {
+            process,
+            rate,
+            next_number: 1,
+            answered: 0,
+            next_submit: now.mono,
+            first_fresh_number: None,
+        }
     }
 
-    pub(super) fn on_answer(&self, number: i64, payload: &[u8], oracle: &mut Oracle) {
+    pub(super) fn on_answer(&mut self, number: i64, payload: &[u8], oracle: &mut Oracle) {
         match oracle.clients.identify_answer((self.process, number)) {
             AnswerTo::Message(number) => {
+                self.answered = number;
                 let is_fresh = self.first_fresh_number.is_some_and(|from| number >= from);
                 oracle.on_answered(self.process, number, is_fresh, payload);
             }
@@ -96,9 +108,14 @@ impl Load {
             }
         }
         while now.mono >= self.next_submit {
-            let mean = 1_000_000 / self.rate;
+            let factor = if oracle.now < oracle.clients.burst_until { BURST_FACTOR } else { 1 };
+            let mean = 1_000_000 / (self.rate * factor);
             let pause = rng.below(2 * mean + 1).cast_signed();
             self.next_submit = now.mono + Nanos::from_micros(pause);
+            let backlog = self.next_number - 1 - self.answered;
+            if oracle.clients.backlog_max.is_some_and(|max| backlog >= max) {
+                continue;
+            }
             if oracle.keyed.is_some() && rng.chance(0.25) {
                 let request = KeyedRequest::draw(oracle, rng);
                 if let Some(number) = commands.submit(&request.encode()) {

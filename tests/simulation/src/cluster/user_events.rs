@@ -21,6 +21,7 @@ use crate::lock;
 const DOWN_TIME_MAX_MS: u64 = 3_000;
 /// Duration of a disk fault that makes a snapshot fail.
 const SNAPSHOT_FAULT_DURATION: Nanos = Nanos::from_millis(800);
+const BURST_DURATION: Nanos = Nanos::from_millis(150);
 
 impl SimulationRun {
     /// First step: kills a follower for a while. Second step: restarts a member, usually another
@@ -285,13 +286,14 @@ impl SimulationRun {
         self.count_fault(FaultKind::PauseClient);
     }
 
-    /// Changes the lengths of messages for a while. With `MessageLengths`, messages have any length
+    /// Changes what clients send for a while. With `MessageLengths`, messages have any length
     /// up to the limit. With `OversizedMessages`, some messages exceed the limit.
-    pub(super) fn change_lengths(&mut self, kind: FaultKind, rng: &mut Rng) {
+    pub(super) fn change_load(&mut self, kind: FaultKind, rng: &mut Rng) {
         let until = self.world.elapsed() + draw_duration(rng, 300, 3_000);
         let mut oracle = lock(&self.oracle);
         match kind {
             FaultKind::MessageLengths => oracle.contents.any_length_until = until,
+            FaultKind::Burst => oracle.clients.burst_until = oracle.now + BURST_DURATION,
             _ => oracle.contents.oversized_messages_until = until,
         }
         drop(oracle);
