@@ -255,7 +255,7 @@ impl<H: Host> ConnectionAgent<H> {
         let Some(sessions) = &mut link.sessions else { return Ok(Work::NONE) };
         let (cluster, exchange) = (&sessions.cluster, &mut self.exchange);
         let longest = cluster.longest_message();
-        let connected = longest.and(cluster.session_id().zip(cluster.leader_member_id()));
+        let connected = longest.and_then(|_| cluster.session_id().zip(cluster.leader_member_id()));
         if std::mem::replace(&mut self.connected, connected) != connected {
             exchange.events.push(WorkerEvent::Status(match connected {
                 Some((session_id, leader_member_id)) => {
@@ -347,7 +347,7 @@ fn receive(
         }
         EgressEvent::AdminResponse { .. } => {}
     });
-    failure.map_or(Ok(Work::done(fragments)), Err)
+    failure.map_or(Ok(fragments), Err).map(Work::done)
 }
 
 fn temporary(error: impl ToString) -> Failure {
