@@ -92,7 +92,8 @@ pub(crate) enum Wait {
     ReportSilence,
     /// A member is stalled if its work has waited for this long.
     Stall,
-    /// Replaces [`Wait::Stall`] for the work of services.
+    /// Replaces [`Wait::Stall`] for the work of services. Its margin covers a busy machine, so it
+    /// does not grow.
     ServiceStall,
     /// A leader gives way if its log has reached no quorum for this long. A follower whose attempt
     /// to join the log has timed out needs time for another one. Its timeout grows with each failed
@@ -146,6 +147,7 @@ impl Waits {
     pub(crate) fn length(&self, wait: Wait) -> Nanos {
         let timeouts = &self.timeouts;
         let times = |time: Nanos, factor| Nanos(time.0.saturating_mul(factor));
+        let stall = |heartbeat| heartbeat + times(heartbeat, 2).min(STALL_MARGIN_MAX);
         match wait {
             Wait::StartupCanvass => timeouts.startup_canvass_timeout,
             Wait::CanvassInterval | Wait::CopyRetry => timeouts.election_status_interval,
@@ -172,11 +174,8 @@ impl Waits {
             Wait::ReportSilence => {
                 self.pauses.heartbeat_timeout() + self.length(Wait::ReportInterval)
             }
-            Wait::Stall => {
-                let heartbeat = self.pauses.heartbeat_timeout();
-                heartbeat + times(heartbeat, 2).min(STALL_MARGIN_MAX)
-            }
-            Wait::ServiceStall => self.length(Wait::Stall) + SERVICE_MARGIN,
+            Wait::Stall => stall(self.pauses.heartbeat_timeout()),
+            Wait::ServiceStall => stall(timeouts.leader_heartbeat_timeout) + SERVICE_MARGIN,
             Wait::Replication { futile_terms } => {
                 doubled(times(self.pauses.heartbeat_timeout(), 3), futile_terms)
             }
@@ -317,6 +316,31 @@ pub(crate) fn is_due(last: Option<Nanos>, interval: Nanos, now: Nanos) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The outages in milliseconds that a leader's disk or link, its ingress, and its service cause.
+    fn outages(waits: &Waits) -> [i64; 3] {
+        let ms = |wait| waits.length(wait).as_millis();
+        // The report that the leader gave way, the canvass, a nomination, a ballot and the join.
+        let election = ms(Wait::ReportInterval)
+            + ms(Wait::LeaderInCanvass)
+            + 2 * ms(Wait::Ballot)
+            + 2 * ms(Wait::HeartbeatInterval);
+        let stall = ms(Wait::Stall).max(ms(Wait::Replication { futile_terms: 0 }));
+        // A lag just below the limit, and then half of the limit.
+        let service = ms(Wait::ServiceStall) * 3 / 2;
+        // The first redirect counts after a quarter of the limit.
+        [stall, ms(Wait::Stall) * 5 / 4, service].map(|wait| wait + election)
+    }
+
+    #[test]
+    fn the_waits_of_an_outage_add_up_to_less_than_its_bound() {
+        let mut waits = Waits::new(Timeouts::fast(), 1);
+        let quiet = outages(&waits);
+        waits.pauses.on_heartbeat(waits.length(Wait::Heartbeat), Nanos(0));
+        for (outages, bounds) in [(quiet, [3, 3, 10]), (outages(&waits), [5, 5, 10])] {
+            assert!(outages.iter().zip(bounds).all(|(&ms, s)| ms <= s * 1_000), "{outages:?}");
+        }
+    }
 
     #[test]
     fn a_follower_keeps_up_if_it_reaches_where_the_log_ended_50_to_500_ms_ago() {

@@ -1,4 +1,5 @@
-//! A stalled leader gives way if the other members could do better.
+//! A leader gives way if work has waited too long while other members were able, and a quorum is
+//! able without it. The cause only chooses the limit, and is reported.
 
 use wire::cluster::progress::{ABLE, ProgressReport, Rank, StallCause};
 use wire::time::Nanos;
@@ -50,7 +51,7 @@ impl ClientCauses {
         }
     }
 
-    fn allow_giving_way(&self, now: Nanos) -> bool {
+    pub(super) fn allow_giving_way(&self, now: Nanos) -> bool {
         let credit = Nanos(CLIENT_CAUSE_INTERVAL.0 * (CLIENT_CAUSE_BURST - 1));
         self.inherited_until <= now && self.charged_until <= now + credit
     }
@@ -116,48 +117,18 @@ impl Context {
             // another member can win.
             return leader.has_replicated_base().then_some(StallCause::StateDiffers);
         }
-        let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
+        let timeout = self.wait(Wait::Stall);
         // A member wins in spite of its stall if no other log is long enough. If it gave way at
         // once, that would stay so.
         if !leader.has_replicated_base() && measures.first_replication.duration < timeout {
             return None;
         }
-        let is_hung = measures.service_standstill.duration >= service_timeout;
-        let is_slow = !is_hung && self.control.snapshot.is_none();
-        let service = if is_slow { StallCause::SlowService } else { self.standstill_cause() };
-        let is_allowed = progress.client_causes.allow_giving_way(self.mono());
-        let is_unreplicated = measures.replication.duration >= self.replication_timeout();
-        let reasons = [
-            (
-                StallCause::Recording,
-                ProgressRule::GiveWayForRecording,
-                measures.disk_deficit.0 >= timeout,
-            ),
-            (
-                service,
-                ProgressRule::GiveWayForService,
-                measures.service_deficit.0 >= service_timeout,
-            ),
-            (
-                StallCause::SharedMemory,
-                ProgressRule::GiveWayForSharedMemory,
-                measures.memory.duration >= timeout && is_allowed,
-            ),
-            (StallCause::Replication, ProgressRule::GiveWayForReplication, is_unreplicated),
-            (
-                StallCause::Ingress,
-                ProgressRule::GiveWayForIngress,
-                self.ingress_failure() >= timeout && is_allowed,
-            ),
-        ];
-        let holds = |&(cause, rule, is_stalled): &(StallCause, ProgressRule, bool)| {
-            let compares = || progress.follows(ProgressRule::CompareWithOthers);
-            is_stalled && progress.follows(rule) && (self.could_others_lead(cause) || !compares())
-        };
-        reasons.into_iter().find(holds).map(|(cause, ..)| cause)
+        let compares = progress.follows(ProgressRule::CompareWithOthers);
+        let mut overdue = self.waiting().into_iter().filter(|it| it.is_overdue).map(|it| it.cause);
+        overdue.find(|&it| progress.gives_way_for(it) && (self.could_others_lead(it) || !compares))
     }
 
-    fn replication_timeout(&self) -> Nanos {
+    pub(super) fn replication_timeout(&self) -> Nanos {
         let served = self.progress.last_served_term;
         let is_futile = |record: &&TermRecord| served < record.term;
         let count = self.log.terms.records().iter().rev().skip(1).take_while(is_futile).count();
@@ -186,7 +157,10 @@ impl Context {
         if !self.progress.follows(ProgressRule::CompareWithOthers) {
             return Others::KeepUp;
         }
-        match self.peers().filter_map(|member| self.does_keep_up(member, cause)).max() {
+        // A member that is able and yet behind does other work: it replays, or writes a snapshot.
+        let is_elsewhere = |it: &ProgressReport| has_flag(it, ABLE) && it.rank == Rank::Behind;
+        let compared = self.peers().filter(|it| !self.report_of(it.id).is_some_and(is_elsewhere));
+        match compared.filter_map(|member| self.does_keep_up(member, cause)).max() {
             Some(true) => Others::KeepUp,
             Some(false) => Others::Lag,
             None => Others::Unknown,

@@ -9,6 +9,8 @@ use wire::time::Nanos;
 const EXCUSE_MAX: Nanos = Nanos::from_secs(60);
 /// At most this much of an excuse is left for the next lag. It shrinks by half of the time between.
 const CARRIED_EXCUSE_MAX: Nanos = Nanos::from_secs(10);
+/// At most this much of a deficit is left for the next lag.
+const CARRIED_DEFICIT_MAX: Nanos = Nanos::from_secs(4);
 
 /// How long something has not changed although it has work.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,11 +52,6 @@ impl Lag {
     pub(super) fn duration(&self) -> Nanos {
         self.mark.map_or(Nanos(0), |(_, age)| age.max(self.last))
     }
-
-    /// Forgets the last wait, because it says nothing about the next one.
-    pub(super) const fn forget_last(&mut self) {
-        self.last = Nanos(0);
-    }
 }
 
 /// How the other members fare while this one lags.
@@ -67,8 +64,11 @@ pub(super) enum Others {
     Unknown,
 }
 
-/// The time for which this member has lagged while another one kept up, less the time for which
-/// all lagged. So after a step that took the others 20 s, this member has twice as long again.
+/// The time for which this member has lagged while another one kept up, whatever it waited for.
+/// It shrinks only as fast as time passes, so lags in a row add up, as they do for a client.
+///
+/// If all members lag, it becomes negative: an excuse. After a step that took the others 20 s, this
+/// member has twice as long again.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Deficit(pub(super) Nanos);
 
@@ -80,8 +80,8 @@ impl Deficit {
             _ if lag < usual && self.0 < Nanos(0) => {
                 Nanos(self.0.0.max(-CARRIED_EXCUSE_MAX.0) + span.0 / 2)
             }
-            _ if lag < usual => lag,
-            Others::KeepUp => (self.0 + span).min(lag),
+            _ if lag < usual => lag.max(self.0 - span),
+            Others::KeepUp => self.0 + span,
             Others::Lag => {
                 // Unless it was behind before, a member may need two more rounds of what took all
                 // that long: its first sync may have covered less than theirs.
@@ -89,7 +89,8 @@ impl Deficit {
                 Nanos((self.0.0 - span.0).min(rounds).max(-EXCUSE_MAX.0))
             }
             Others::Unknown => self.0,
-        };
+        }
+        .min(lag + CARRIED_DEFICIT_MAX);
     }
 }
 

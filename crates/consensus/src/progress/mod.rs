@@ -148,6 +148,16 @@ impl Progress {
         !self.switched_off.contains(&rule)
     }
 
+    fn gives_way_for(&self, cause: StallCause) -> bool {
+        self.follows(match cause {
+            StallCause::Recording => ProgressRule::GiveWayForRecording,
+            StallCause::Replication => ProgressRule::GiveWayForReplication,
+            StallCause::SharedMemory => ProgressRule::GiveWayForSharedMemory,
+            StallCause::Ingress => ProgressRule::GiveWayForIngress,
+            _ => ProgressRule::GiveWayForService,
+        })
+    }
+
     /// Whether this member must not serve, because its state differs from that of a majority.
     pub(crate) fn state_differs(&self) -> bool {
         self.observation.state_differs && self.follows(ProgressRule::GiveWayForState)

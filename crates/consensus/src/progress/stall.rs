@@ -7,7 +7,7 @@ use wire::position::Position;
 use wire::time::{EpochNanos, Nanos};
 
 use super::is_in_service;
-use super::lag::{Deficit, Lag, Standstill};
+use super::lag::{Deficit, Lag, Others, Standstill};
 use crate::context::Context;
 use crate::context::waits::Wait;
 use crate::election::Election;
@@ -19,6 +19,17 @@ use crate::state::control::ModuleState;
 const REDIRECT_GAP_MAX: Nanos = Nanos::from_secs(15);
 /// The record of a snapshot may take this much longer than other writes.
 const SNAPSHOT_RECORD_MARGIN: Nanos = Nanos::from_secs(10);
+
+/// One kind of work that may hold up this member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Waiting {
+    pub(super) cause: StallCause,
+    duration: Nanos,
+    /// Whether this member reports the wait as a stall.
+    is_stall: bool,
+    /// Whether the work has waited too long while other members were able.
+    pub(super) is_overdue: bool,
+}
 
 /// How long each kind of work of this member has waited.
 #[derive(Clone, Debug, Default)]
@@ -39,12 +50,13 @@ pub(super) struct Measures {
     last_recorded: Position,
     /// The wall clock at the last observation, and whether the duty cycle before it was slow.
     last_cycle: (EpochNanos, bool),
-    pub(super) disk_deficit: Deficit,
     /// Up to where all services have executed the log.
     pub(super) service_position: Position,
     pub(super) service: Lag,
     pub(super) service_standstill: Standstill,
-    pub(super) service_deficit: Deficit,
+    pub(super) deficit: Deficit,
+    /// How long the services may still take to catch up after a snapshot.
+    catch_up_time: Nanos,
     /// As the leader: the wait of entries for their commit.
     pub(super) commit: Standstill,
     /// As the leader: the wait for followers to record what this member has recorded.
@@ -120,12 +132,17 @@ impl Context {
     /// Updates all measures.
     pub(super) fn measure(&mut self, election: &Election) {
         let span = self.progress.span;
+        let measures = &self.progress.measures;
+        let has_recorded_promptly = measures.last_recorded < self.log.recorded
+            && measures.disk_wait().0 < self.wait(Wait::UsualLag).0 / 4;
         let (length, is_slow_again) = self.measure_cycle(span);
         self.measure_slow_writes(span, length);
         self.measure_disk(election, span);
         // One pause is no fault of the services. But if slow writes make one cycle after the other
         // a pause, clients wait for the real time, above all during a snapshot.
-        self.measure_services(election, if is_slow_again { length } else { span });
+        let real_span = if is_slow_again { length } else { span };
+        self.measure_services(election, real_span);
+        self.measure_deficit(has_recorded_promptly, real_span);
         self.measure_reception(election, span);
         self.measure_leadership(election, span);
         let is_out_of_memory = self.progress.observation.is_out_of_memory;
@@ -133,7 +150,6 @@ impl Context {
     }
 
     fn measure_disk(&mut self, election: &Election, span: Nanos) {
-        let (usual, others) = (self.wait(Wait::UsualLag), self.others(StallCause::Recording));
         let (log, measures) = (&self.log, &mut self.progress.measures);
         measures.recordable = match election {
             Election::Leader(_) => log.published,
@@ -156,7 +172,6 @@ impl Context {
         // written theirs just before all disks became slow.
         let is_urgent = awaits_archive || !self.out.is_consensus_persisted();
         measures.storage_margin = if is_urgent { Nanos(0) } else { SNAPSHOT_RECORD_MARGIN };
-        measures.disk_deficit.observe(measures.disk_wait(), usual, others, span);
     }
 
     /// The real length of the last duty cycle, and whether both it and the one before were slow.
@@ -184,7 +199,7 @@ impl Context {
     }
 
     fn measure_services(&mut self, election: &Election, span: Nanos) {
-        let (usual, others) = (self.wait(Wait::UsualLag), self.others(StallCause::Service));
+        let usual = self.wait(Wait::UsualLag);
         let (log, services) = (&self.log, &self.state.services);
         let measures = &mut self.progress.measures;
         let observed = self.progress.observation.service_position;
@@ -195,9 +210,11 @@ impl Context {
             None if services.is_idle() && measures.service_standstill.duration < usual => {
                 log.committed()
             }
-            _ => observed.unwrap_or_default().max(services.acknowledged_position()),
+            // This corrects the guess above, if the agent had only not found the service yet.
+            Some(position) => position,
+            None => measures.service_position,
         }
-        .max(measures.service_position);
+        .max(services.acknowledged_position());
         let executable = match election {
             Election::Leader(leader) => leader.replay_end(),
             Election::Follower(follower) => follower.read_limit(self),
@@ -217,12 +234,34 @@ impl Context {
         };
         measures.service.observe(done, due, span);
         measures.service_standstill.observe((done < due).then_some(done), span);
-        if self.control.state == ModuleState::Snapshot {
-            measures.service.forget_last();
+        measures.catch_up_time = match self.control.state {
+            ModuleState::Snapshot => measures.catch_up_time + span + span,
+            _ if measures.service.duration() < usual => Nanos(0),
+            _ => Nanos(0).max(measures.catch_up_time - span),
+        };
+    }
+
+    fn measure_deficit(&mut self, has_recorded_promptly: bool, span: Nanos) {
+        let ((cause, lag), usual) = (self.longest_lag(), self.wait(Wait::UsualLag));
+        let others = if lag < usual { Others::Unknown } else { self.others(cause) };
+        let deficit = &mut self.progress.measures.deficit;
+        // What made all members slow is over.
+        if has_recorded_promptly && lag < usual {
+            deficit.0 = deficit.0.max(Nanos(0));
         }
-        let is_alone = self.control.follower_snapshot.is_writing();
-        let lag = if is_alone { Nanos(0) } else { measures.service.duration() };
-        measures.service_deficit.observe(lag, usual, others, span);
+        deficit.observe(lag, usual, others, span);
+    }
+
+    /// The lag of the disk or that of the services, as far as other members have the same work.
+    fn longest_lag(&self) -> (StallCause, Nanos) {
+        let measures = &self.progress.measures;
+        let (disk, service) = (measures.disk_wait(), measures.service.duration());
+        let is_alone = self.control.follower_snapshot.has_begun() && measures.catch_up_time.0 > 0;
+        if is_alone || service <= disk {
+            (StallCause::Recording, disk)
+        } else {
+            (StallCause::Service, service)
+        }
     }
 
     /// The measure outlasts the elections with which a follower tries to catch up.
@@ -306,10 +345,13 @@ impl Context {
         positions.values().fold(0, |sum, position| sum.wrapping_add(position.0))
     }
 
-    /// Whether this member votes, and its disk and services keep up with what it has received.
+    /// Whether this member votes, and its disk and services keep up with what it has received. A
+    /// snapshot that it writes alone does not count, because an election cancels that.
     pub(super) fn is_able(&self, election: &Election) -> bool {
         let observation = &self.progress.observation;
-        self.keeps_up()
+        let only_writes = self.control.follower_snapshot.is_writing()
+            && self.progress.measures.disk_wait() < self.wait(Wait::UsualLag);
+        (self.keeps_up() || only_writes)
             && !matches!(election, Election::Starting)
             && !self.is_non_voting()
             && !self.stands_back()
@@ -322,59 +364,67 @@ impl Context {
         measures.disk_wait().max(measures.service.duration()) < self.wait(Wait::UsualLag)
     }
 
-    /// As the leader: how long clients, or their long messages, have failed to arrive.
-    pub(super) fn ingress_failure(&self) -> Nanos {
-        let unreached = self.progress.measures.ingress.failure_duration(self.wait(Wait::Stall));
-        unreached.max(self.progress.observation.ingress_gap)
-    }
-
     pub(super) fn service_behind_others(&self) -> Nanos {
-        let deficit = self.progress.measures.service_deficit.0;
+        let measures = &self.progress.measures;
+        let deficit = measures.deficit.0.min(measures.service.duration());
         if deficit > self.wait(Wait::UsualLag) { deficit } else { Nanos(0) }
     }
 
-    /// What holds up a member whose services do not advance. Once these have written their parts of
-    /// a snapshot, only the archive can.
-    pub(super) fn standstill_cause(&self) -> StallCause {
-        match &self.control.snapshot {
-            Some(snapshot) if snapshot.services.is_some() => StallCause::Recording,
-            _ => StallCause::Service,
-        }
-    }
-
-    /// Why this member is stalled, and for how long. Of several causes it names the one from which
-    /// the others follow.
-    pub(super) fn find_stall(&self) -> (StallCause, Nanos) {
-        let (timeout, service_timeout) = (self.wait(Wait::Stall), self.wait(Wait::ServiceStall));
-        let measures = &self.progress.measures;
-        let (standstill, lag) = (measures.service_standstill.duration, measures.service.duration());
-        // A snapshot takes as long as the state is large, so only other members show what is long.
-        let is_service_late = self.control.state != ModuleState::Snapshot
-            || measures.service_deficit.0 >= service_timeout;
+    /// All that this member may wait for. A cause comes before those that follow from it.
+    pub(super) fn waiting(&self) -> [Waiting; 6] {
+        let (timeout, measures) = (self.wait(Wait::Stall), &self.progress.measures);
+        let row = |cause, duration, is_to_blame: bool| {
+            let is_stall = duration >= timeout;
+            Waiting { cause, duration, is_stall, is_overdue: is_stall && is_to_blame }
+        };
+        let (replication, gap) =
+            (measures.replication.duration, self.progress.observation.ingress_gap);
+        let is_allowed = self.progress.client_causes.allow_giving_way(self.mono());
         // A follower that receives nothing but catch-ups stays stalled between them.
         let is_unreceived = measures.last_reception_stall.is_some_and(|(term, at)| {
             term == self.leadership.term && self.mono() < at + timeout + timeout
         });
-        let (disk, replication) = (measures.disk_wait(), measures.replication.duration);
-        let ingress = self.ingress_failure();
-        let (cause, duration) = if self.progress.observation.state_differs {
-            (StallCause::StateDiffers, Nanos(0))
-        } else if disk >= timeout {
-            (StallCause::Recording, disk)
-        } else if standstill >= service_timeout && is_service_late {
-            (self.standstill_cause(), standstill)
-        } else if lag >= service_timeout && is_service_late && !self.history.is_node_start {
-            (StallCause::SlowService, lag)
-        } else if measures.memory.duration >= timeout {
-            (StallCause::SharedMemory, measures.memory.duration)
-        } else if replication >= timeout {
-            (StallCause::Replication, replication)
-        } else if is_unreceived {
-            (StallCause::Reception, measures.reception.duration)
-        } else if ingress >= timeout {
-            (StallCause::Ingress, ingress)
-        } else {
-            return (StallCause::None, Nanos(0));
+        let reception = row(StallCause::Reception, measures.reception.duration, false);
+        [
+            row(StallCause::Recording, measures.disk_wait(), measures.deficit.0 >= timeout),
+            self.waiting_for_services(),
+            row(StallCause::SharedMemory, measures.memory.duration, is_allowed),
+            row(StallCause::Replication, replication, replication >= self.replication_timeout()),
+            Waiting { is_stall: is_unreceived, ..reception },
+            row(
+                StallCause::Ingress,
+                measures.ingress.failure_duration(timeout).max(gap),
+                is_allowed,
+            ),
+        ]
+    }
+
+    fn waiting_for_services(&self) -> Waiting {
+        let (timeout, measures) = (self.wait(Wait::ServiceStall), &self.progress.measures);
+        let (standstill, lag) = (measures.service_standstill.duration, measures.service.duration());
+        // A client may wait for two lags in a row, such as those before and after a snapshot.
+        let is_overdue = measures.deficit.0 >= timeout && lag + lag >= timeout;
+        // A snapshot takes as long as the state is large, so only other members show what is long.
+        let is_hung =
+            standstill >= timeout && (is_overdue || self.control.state != ModuleState::Snapshot);
+        let is_slow = lag >= timeout
+            && (is_overdue || measures.catch_up_time.0 == 0)
+            && !self.history.is_node_start;
+        let (cause, duration) = match &self.control.snapshot {
+            // Once the services have written their parts, only the archive can hold it up.
+            Some(snapshot) if snapshot.services.is_some() => (StallCause::Recording, lag),
+            _ if is_hung => (StallCause::Service, standstill),
+            _ => (StallCause::SlowService, lag),
+        };
+        Waiting { cause, duration, is_stall: is_hung || is_slow, is_overdue }
+    }
+
+    /// Why this member is stalled, and for how long.
+    pub(super) fn find_stall(&self) -> (StallCause, Nanos) {
+        let (cause, duration) = match self.waiting().into_iter().find(|it| it.is_stall) {
+            _ if self.progress.observation.state_differs => (StallCause::StateDiffers, Nanos(0)),
+            Some(waiting) => (waiting.cause, waiting.duration),
+            None => return (StallCause::None, Nanos(0)),
         };
         let (last_cause, last_duration) = self.progress.stall;
         let continued = last_duration + self.progress.span;

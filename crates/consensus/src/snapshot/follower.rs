@@ -93,6 +93,11 @@ impl FollowerSnapshot {
         !matches!(self.stage, Stage::Live | Stage::Replaying)
     }
 
+    /// Whether this member has begun a snapshot alone since the last election.
+    pub(crate) const fn has_begun(&self) -> bool {
+        !matches!(self.stage, Stage::Live)
+    }
+
     /// Whether this member is writing a snapshot alone.
     pub(crate) const fn is_writing(&self) -> bool {
         matches!(self.stage, Stage::Writing { .. })

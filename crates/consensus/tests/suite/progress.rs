@@ -144,6 +144,18 @@ fn a_leader_gives_way_if_its_service_advances_too_slowly() {
 }
 
 #[test]
+fn lags_in_a_row_add_up_although_the_service_catches_up_between_them() {
+    let second_lag_after = |pause| {
+        let mut leader = Leader::new().append(true, true);
+        assert_eq!(leader.run(5_000), None);
+        leader.own.service_position = Some(Position(leader.bench.published));
+        assert_eq!(leader.run(pause), None);
+        leader.append(true, true).run(10_000).unwrap().0
+    };
+    assert_eq!([100, 5_000].map(second_lag_after), [2_650, 5_250]);
+}
+
+#[test]
 fn a_leader_stays_if_all_members_are_equally_slow() {
     for (is_recorded, is_acknowledged) in [(false, false), (true, false), (true, true)] {
         let mut leader = Leader::new().append(is_recorded, is_acknowledged);
