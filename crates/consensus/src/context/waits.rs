@@ -104,6 +104,9 @@ pub(crate) enum Wait {
     /// and join the log, a follower makes many syncs in a row. Each may be short enough for the
     /// follower to count as able, and its disk may be as slow as this member's.
     JoinSyncs,
+    /// A leader transfers its leadership once an able member has not got its log for this long.
+    /// The fault may be that member's own, so the wait doubles with each transfer that did not help.
+    KeptOut { transfers: u32 },
     /// How long a member lets others stand first. They may need a heartbeat timeout to find that
     /// there is no leader, and another one for their nomination.
     StandAside,
@@ -180,6 +183,9 @@ impl Waits {
                 doubled(times(self.pauses.heartbeat_timeout(), 3), futile_terms)
             }
             Wait::JoinSyncs => times(self.vote_sync_time.min(Nanos::from_secs(3)), 20),
+            Wait::KeptOut { transfers } => {
+                times(self.length(Wait::ServiceStall), 2 << transfers.min(16))
+            }
             Wait::StandAside => times(self.pauses.heartbeat_timeout(), 3),
             Wait::ClientsReached => times(self.pauses.heartbeat_timeout(), 2),
             Wait::SlowCycle => {

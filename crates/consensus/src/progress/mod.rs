@@ -9,6 +9,7 @@
 //! votes unanswered and to win with the votes of a quorum are what members do anyway when timeouts
 //! expire or messages are lost.
 
+mod exclusion;
 mod give_way;
 mod lag;
 mod precedence;
@@ -29,6 +30,7 @@ use crate::Status;
 use crate::context::waits::Wait;
 use crate::election::{Election, ElectionState};
 use crate::interface::id::{LeadershipTermId, MemberId};
+use exclusion::Exclusion;
 use give_way::{ClientCauses, GaveWay};
 use precedence::Leaderless;
 use reports::Received;
@@ -92,6 +94,7 @@ pub enum ProgressRule {
     LimitVeto,
     CompareWithOthers,
     EndBackoff,
+    TransferForKeptOut,
 }
 
 /// This member's progress, and what the others have reported of theirs.
@@ -107,6 +110,7 @@ pub(crate) struct Progress {
     gave_way: Option<GaveWay>,
     give_way_count: u64,
     client_causes: ClientCauses,
+    exclusion: Exclusion,
     /// The last term that committed an entry while it was the newest, or the last one at the start.
     last_served_term: LeadershipTermId,
     leaderless: Option<Leaderless>,
@@ -134,6 +138,7 @@ impl Progress {
             gave_way: None,
             give_way_count: 0,
             client_causes: ClientCauses::default(),
+            exclusion: Exclusion::default(),
             leaderless: None,
             redirect_count: 0,
             has_heard_client: false,
@@ -186,6 +191,7 @@ impl Consensus {
         ctx.measure(&self.election);
         ctx.progress.stall = ctx.find_stall();
         self.give_way_if_stalled();
+        self.transfer_if_member_is_kept_out();
         self.ctx.update_rank(&self.election);
         self.ctx.prepare_report(&self.election);
     }

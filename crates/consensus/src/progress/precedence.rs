@@ -66,7 +66,7 @@ impl Context {
             (StallCause::None | StallCause::Reception, last) => match last {
                 _ if has_to_replay || !self.keeps_up() => Rank::Behind,
                 Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
-                _ if self.clocks.is_wrong() => Rank::Recovered,
+                _ if self.clocks.is_wrong() || progress.exclusion.transfers > 0 => Rank::Recovered,
                 _ => Rank::Fit,
             },
             _ => Rank::Stalled,

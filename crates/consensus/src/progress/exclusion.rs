@@ -1,0 +1,80 @@
+//! A leader that serves, but does not reach an able member, transfers its leadership.
+//!
+//! Nothing shows which end of a link is at fault, so another leader has to try. No client waits
+//! meanwhile, so there is time for a transfer, which loses no answer.
+
+use core::cmp::Reverse;
+
+use wire::cluster::progress::{ABLE, ProgressReport, Rank, StallCause};
+use wire::time::Nanos;
+
+use super::ProgressRule;
+use super::lag::Standstill;
+use super::reports::has_flag;
+use crate::context::Context;
+use crate::context::waits::Wait;
+use crate::{Consensus, MemberId};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Exclusion {
+    /// As the leader: the time in which a member was kept out, less the time in which none was.
+    duration: Nanos,
+    /// Whether this leader has begun a transfer for that reason.
+    has_tried: bool,
+    /// The transfers that this member has made for that reason, since all members were sound.
+    pub(super) transfers: u32,
+    all_sound: Standstill,
+}
+
+impl Consensus {
+    pub(super) fn transfer_if_member_is_kept_out(&mut self) {
+        let (ctx, span) = (&self.ctx, self.ctx.progress.span);
+        let Exclusion { mut duration, mut has_tried, mut transfers, mut all_sound } =
+            ctx.progress.exclusion;
+        let is_over =
+            transfers > 0 && self.status().health().sound_members == Some(ctx.members.len());
+        all_sound.observe(is_over.then_some(0), span);
+        // A member that gets no log needs a stall timeout to find that out.
+        if all_sound.duration.0 >= 2 * ctx.wait(Wait::Stall).0 {
+            transfers = 0;
+        }
+        duration = match self.leads() && ctx.progress.follows(ProgressRule::TransferForKeptOut) {
+            true if ctx.is_member_kept_out() => duration + span,
+            true => Nanos(0).max(duration - span),
+            false => Nanos(0),
+        };
+        if has_tried && !self.leads() {
+            (has_tried, transfers) = (false, transfers.saturating_add(1));
+        }
+        if duration >= ctx.wait(Wait::KeptOut { transfers })
+            && let Some(successor) = ctx.best_connected_follower()
+        {
+            (duration, has_tried) = (Nanos(0), true);
+            self.transfer_leadership(Some(successor), self.ctx.now);
+        }
+        self.ctx.progress.exclusion = Exclusion { duration, has_tried, transfers, all_sound };
+    }
+}
+
+impl Context {
+    fn is_served(&self, report: &ProgressReport) -> bool {
+        report.leader_member_id == self.id().0 && report.stall != StallCause::Reception
+    }
+
+    fn best_connected_follower(&self) -> Option<MemberId> {
+        let fit = self.reports().filter(|it| self.is_served(it) && it.rank < Rank::Behind);
+        fit.min_by_key(|it| (Reverse(it.able_count), it.rank)).map(|it| MemberId(it.member_id))
+    }
+
+    /// Whether an able member has contact with another one, but does not get this leader's log.
+    fn is_member_kept_out(&self) -> bool {
+        let heard = self.reports().filter(|it| has_flag(it, ABLE)).count();
+        let shows_one = |it: &ProgressReport| {
+            usize::try_from(it.able_count).is_ok_and(|count| count > heard)
+                || has_flag(it, ABLE) && it.able_count > 1 && !self.is_served(it)
+        };
+        // A change of members keeps some out on purpose.
+        let is_changing = |id| self.members.has_other_member_list(id) || self.is_newcomer(id);
+        self.reports().any(shows_one) && !self.members.others().any(is_changing)
+    }
+}
