@@ -145,6 +145,8 @@ impl Context {
         }
         match cause {
             _ if !self.is_silent(member) => None,
+            // It has the whole log, like this member, so nothing shows how fast its disk is.
+            StallCause::Recording if self.log.published == self.log.recorded => None,
             StallCause::Recording => Some(member.acknowledged > Some(self.log.recorded)),
             // Nothing shows whether the service of a silent member takes as long as this one.
             StallCause::Service | StallCause::SlowService => None,
