@@ -30,6 +30,8 @@ pub(super) struct ClientCauses {
     /// A stall before this time has come along from the last leader, so another change of the
     /// leader would not help either.
     inherited_until: Nanos,
+    /// The term of the last leader that gave way, when it did, and how many did so in a row.
+    series: (i64, Nanos, usize),
 }
 
 impl ClientCauses {
@@ -37,9 +39,23 @@ impl ClientCauses {
         matches!(cause, StallCause::SharedMemory | StallCause::Ingress)
     }
 
-    /// The time allows for an election, for clients to move, and for the stall to be recognised.
-    pub(super) fn on_leader_gave_way(&mut self, cause: StallCause, timeout: Nanos, now: Nanos) {
-        if Self::covers(cause) {
+    /// Up to `sick_max` leaders in a row may each have a fault of their own. The times allow for an
+    /// election, for clients to move, and for the stall to be recognised.
+    pub(super) fn on_leader_gave_way(
+        &mut self,
+        (term, cause): (i64, StallCause),
+        sick_max: usize,
+        timeout: Nanos,
+        now: Nanos,
+    ) {
+        if !Self::covers(cause) {
+            return;
+        }
+        let (last_term, at, count) = self.series;
+        let is_in_row = count > 0 && now < at + Nanos(timeout.0 * 4);
+        let count = if is_in_row { count + usize::from(term != last_term) } else { 1 };
+        self.series = (term, now, count);
+        if count >= sick_max {
             self.inherited_until = self.inherited_until.max(now + Nanos(timeout.0 * 2));
         }
     }
@@ -220,10 +236,21 @@ mod tests {
     }
 
     #[test]
+    fn of_five_members_two_leaders_in_a_row_give_way() {
+        let mut causes = ClientCauses::default();
+        let allowed = [0, 0, 1].map(|term| {
+            let now = Nanos::from_secs(2 * term);
+            causes.on_leader_gave_way((term, StallCause::Ingress), 2, TIMEOUT, now);
+            causes.allow_giving_way(now + TIMEOUT)
+        });
+        assert_eq!(allowed, [true, true, false]);
+    }
+
+    #[test]
     fn a_member_does_not_give_way_for_a_stall_that_came_along_from_the_last_leader() {
         let allows_at = |stalls: &[i64], now| {
             let mut causes = ClientCauses::default();
-            causes.on_leader_gave_way(StallCause::SharedMemory, TIMEOUT, Nanos(0));
+            causes.on_leader_gave_way((0, StallCause::SharedMemory), 1, TIMEOUT, Nanos(0));
             for &at in stalls {
                 causes.on_own_stall(StallCause::SharedMemory, Nanos::from_secs(at));
             }

@@ -63,7 +63,9 @@ impl Consensus {
         }
         if has_flag(report, GAVE_WAY) && report.leadership_term_id == ctx.leadership.term.0 {
             let timeout = ctx.wait(Wait::Stall);
-            ctx.progress.client_causes.on_leader_gave_way(report.stall, timeout, now.mono);
+            let (last, sick_max) =
+                ((report.leadership_term_id, report.stall), ctx.members.len() / 2);
+            ctx.progress.client_causes.on_leader_gave_way(last, sick_max, timeout, now.mono);
         }
         // This spares the followers the heartbeat timeout.
         let has_leader_left = has_flag(report, GAVE_WAY)
