@@ -333,9 +333,9 @@ impl Canvass {
     /// Refuses a leader older than our last vote (V1). Forces an election if one is due (V2).
     fn refuse(self, ctx: &mut Context, leader: MemberId) -> Election {
         ctx.counters.promises_kept += 1;
-        let now = ctx.mono();
-        let timeout = ctx.wait(Wait::ForcedElection);
-        if !ctx.config.rules.v2_way_out || !is_due(ctx.history.last_forced_election, timeout, now) {
+        let (now, timeout) = (ctx.mono(), ctx.wait(Wait::ForcedElection));
+        let is_needed = ctx.config.rules.v2_way_out && !ctx.hears_acceptable_leader();
+        if !is_needed || !is_due(ctx.history.last_forced_election, timeout, now) {
             return Election::Canvass(self);
         }
         ctx.history.last_forced_election = Some(now);

@@ -166,6 +166,14 @@ impl Context {
         self.reports().find(leads)
     }
 
+    /// Whether a member reports that it leads a term that this one may follow (V1). An election
+    /// that is forced on an older leader would depose that one too.
+    pub(crate) fn hears_acceptable_leader(&self) -> bool {
+        let promised = self.votes.promised().0;
+        self.reports()
+            .any(|it| it.leader_member_id == it.member_id && it.leadership_term_id >= promised)
+    }
+
     /// Whether the followed leader reports that enough members for a quorum are sound.
     pub(crate) fn has_leader_sound_quorum(&self) -> bool {
         let count = self.leader_report().and_then(|it| usize::try_from(it.sound_count).ok());
