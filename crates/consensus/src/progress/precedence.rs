@@ -128,8 +128,11 @@ impl Context {
                 || self.is_silent(member)
         };
         let Some(log) = candidate.reported_log else { return is_heard(candidate) };
-        let may_vote =
-            |member: &&Member| member.reported_log.map_or_else(|| is_heard(member), |it| it <= log);
+        // A vote has to be durable.
+        let may_vote = |member: &&Member| {
+            self.report_of(member.id).is_none_or(|it| it.stall != StallCause::Recording)
+                && member.reported_log.map_or_else(|| is_heard(member), |it| it <= log)
+        };
         let votes = self.peers().filter(may_vote).count() + usize::from(self.own_log() <= log);
         let heard = self.peers().filter(|member| is_heard(member)).count();
         let heard_by_candidate = self.report_of(candidate.id).map_or(0, |it| it.able_count);
