@@ -146,6 +146,11 @@ impl Context {
 
     pub(super) fn replication_timeout(&self) -> Nanos {
         let served = self.progress.last_served_term;
+        let lacking = self.reports().filter(|it| it.stall == StallCause::Reception).count();
+        // The followers have waited already. Their catch-ups must not keep this leader in office.
+        if served == self.leadership.term && self.members.len() - lacking < self.config.quorum() {
+            return Nanos(self.wait(Wait::UsualLag).0 / 2);
+        }
         let is_futile = |record: &&TermRecord| served < record.term;
         let count = self.log.terms.records().iter().rev().skip(1).take_while(is_futile).count();
         let futile_terms = u32::try_from(count).unwrap_or(u32::MAX);

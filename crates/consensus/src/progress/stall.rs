@@ -285,13 +285,6 @@ impl Context {
             || self.progress.measures.reception.duration > Nanos(0)
     }
 
-    /// Whether the leader may yet give way because its log does not arrive. A catch-up would let it
-    /// commit, and so keep it in office with a link that does not work.
-    pub(crate) fn may_leader_give_way(&self) -> bool {
-        self.leadership.commit_position <= self.log.recorded
-            && self.leader_report().is_some_and(|report| report.stall == StallCause::None)
-    }
-
     fn measure_leadership(&mut self, election: &Election, span: Nanos) {
         let followers = self.sum_of_follower_positions();
         let (log, committed) = (&self.log, self.log.committed());
@@ -379,6 +372,7 @@ impl Context {
         };
         let (replication, gap) =
             (measures.replication.duration, self.progress.observation.ingress_gap);
+        let is_unreplicated = replication.0 > 0 && replication >= self.replication_timeout();
         let is_allowed = self.progress.client_causes.allow_giving_way(self.mono());
         // A follower that receives nothing but catch-ups stays stalled between them.
         let is_unreceived = measures.last_reception_stall.is_some_and(|(term, at)| {
@@ -389,7 +383,10 @@ impl Context {
             row(StallCause::Recording, measures.disk_wait(), measures.deficit.0 >= timeout),
             self.waiting_for_services(),
             row(StallCause::SharedMemory, measures.memory.duration, is_allowed),
-            row(StallCause::Replication, replication, replication >= self.replication_timeout()),
+            Waiting {
+                is_overdue: is_unreplicated,
+                ..row(StallCause::Replication, replication, true)
+            },
             Waiting { is_stall: is_unreceived, ..reception },
             row(
                 StallCause::Ingress,
