@@ -57,6 +57,9 @@ impl Context {
         let position = progress.measures.service_position.0;
         let has_to_replay = self.history.is_node_start
             && self.reports().any(|it| has_flag(it, HAS_SERVED) && it.service_position > position);
+        // The others may still hear this member, and must not wait for it to win.
+        let is_deaf =
+            self.reports().next().is_none() && progress.received.len() >= self.config.quorum();
         match (progress.stall.0, progress.gave_way) {
             // With the last rank, no member waits for this one (R3).
             _ if self.stands_back() => Rank::StateDiffers,
@@ -67,6 +70,7 @@ impl Context {
                 _ if has_to_replay || !self.keeps_up() => Rank::Behind,
                 Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
                 _ if self.clocks.is_wrong() || progress.exclusion.transfers > 0 => Rank::Recovered,
+                _ if is_deaf => Rank::Recovered,
                 _ => Rank::Fit,
             },
             _ => Rank::Stalled,
