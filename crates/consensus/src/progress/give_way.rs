@@ -198,10 +198,12 @@ impl Context {
         self.peers().filter(is_able).count()
     }
 
-    /// Whether enough followers for a quorum would record the log if it reached them.
+    /// Whether enough followers for a quorum would record the log if it reached them. This member
+    /// may not hear all of them.
     pub(super) fn could_followers_record(&self) -> bool {
         let quorum = self.config.quorum();
         self.able_count(StallCause::Replication) + 1 >= quorum
+            || self.reports().any(|it| usize::try_from(it.able_count).is_ok_and(|it| it >= quorum))
     }
 
     /// Whether the others are a quorum of able members without this one, and one of them could
