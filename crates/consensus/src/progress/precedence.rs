@@ -55,7 +55,9 @@ impl Context {
         // After a start, the services have to replay the log. If all members have just started,
         // none is preferred for that, so that the longest log wins.
         let position = progress.measures.service_position.0;
-        let has_to_replay = self.history.is_node_start
+        // So they have after a snapshot that an election has cancelled.
+        let has_backlog = progress.measures.catch_up_time.0 > 0 && self.leadership.leader.is_none();
+        let has_to_replay = (self.history.is_node_start || has_backlog)
             && self.reports().any(|it| has_flag(it, HAS_SERVED) && it.service_position > position);
         // The others may still hear this member, and must not wait for it to win.
         let is_deaf =

@@ -56,7 +56,7 @@ pub(super) struct Measures {
     pub(super) service_standstill: Standstill,
     pub(super) deficit: Deficit,
     /// How long the services may still take to catch up after a snapshot.
-    catch_up_time: Nanos,
+    pub(super) catch_up_time: Nanos,
     /// As the leader: the wait of entries for their commit.
     pub(super) commit: Standstill,
     /// As the leader: the wait for followers to record what this member has recorded.
@@ -236,7 +236,7 @@ impl Context {
         measures.service_standstill.observe((done < due).then_some(done), span);
         measures.catch_up_time = match self.control.state {
             ModuleState::Snapshot => measures.catch_up_time + span + span,
-            _ if measures.service.duration() < usual => Nanos(0),
+            _ if measures.service.duration() < usual && is_in_service(election) => Nanos(0),
             _ => Nanos(0).max(measures.catch_up_time - span),
         };
     }
