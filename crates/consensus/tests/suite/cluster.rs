@@ -11,8 +11,13 @@ use consensus::Rules;
 
 /// Number of seeds for each test: `default`, or the value of the environment variable
 /// `CONSENSUS_SEEDS`. For a longer run: `CONSENSUS_SEEDS=5000 cargo test -p coracle-consensus`.
-fn seeds(default: u64) -> u64 {
+pub(crate) fn seeds(default: u64) -> u64 {
     std::env::var("CONSENSUS_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
+}
+
+/// 0, or the value of the environment variable `CONSENSUS_FIRST`.
+pub(crate) fn first_seed() -> u64 {
+    std::env::var("CONSENSUS_FIRST").ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Arguments: seed, number of members, rules, number of steps with faults. Also returns the
@@ -24,8 +29,7 @@ type Simulation = fn(u64, usize, Rules, u64) -> (Check, Option<String>);
 /// event occurred.
 fn run(members: usize, count: u64, simulate: Simulation) -> Totals {
     let mut totals = Totals::default();
-    let first = std::env::var("CONSENSUS_FIRST").ok().and_then(|text| text.parse().ok());
-    let first = first.unwrap_or(0);
+    let first = first_seed();
     for seed in first..first + count {
         let result = std::panic::catch_unwind(|| simulate(seed, members, Rules::default(), 3_000));
         let (check, violation) =

@@ -9,6 +9,7 @@ mod bugs;
 mod catch_up;
 mod cluster;
 mod holes;
+mod lasting;
 mod loss;
 mod membership;
 mod open_points;

@@ -8,6 +8,7 @@
 #![allow(dead_code, unreachable_pub, clippy::print_stdout)] // Each test uses a part of it.
 
 pub mod check;
+pub mod lasting;
 pub mod node;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,14 +18,18 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use check::Check;
 use consensus::repair::RepairRule;
 use consensus::{
-    Config, Control, ElectionState, Incarnation, Introduction, LeadershipTermId, MemberId, Rules,
-    Timeouts,
+    Config, Control, ElectionState, Incarnation, Introduction, LeadershipTermId, MemberId,
+    ProgressRule, Rules, Timeouts,
 };
-use node::{Disk, Fetch, Message, Node};
+use node::{Costs, Disk, Dropped, Fetch, Message, Node};
 use wire::time::{EpochNanos, Nanos, Now};
 
 /// Length of a step in nanoseconds.
 pub const STEP_NS: i64 = 5_000_000;
+
+pub const fn steps(millis: u64) -> u64 {
+    millis * 1_000_000 / STEP_NS as u64
+}
 
 /// Random numbers, made by the algorithm SplitMix64. The seed determines the whole run.
 #[derive(Clone, Debug)]
@@ -42,6 +47,10 @@ impl Dice {
     /// A number from 0 to `bound - 1`.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.roll() % bound.max(1)
+    }
+
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize]
     }
 
     /// True in one of `bound` calls on average, and never if `bound` is 0.
@@ -198,6 +207,13 @@ pub struct World {
     pub flights: Vec<Flight>,
     /// `cut[from][to]`: whether messages from one node to another are lost.
     pub cut: Vec<Vec<bool>>,
+    /// The same for a part of the traffic.
+    pub dropped: Vec<Vec<Option<Dropped>>>,
+    pub costs: Costs,
+    /// A member that knows nothing of progress, like a member of Aeron.
+    pub without_reports: Option<usize>,
+    /// A rule of progress that no member follows after its next start.
+    pub skipped_progress_rule: Option<ProgressRule>,
     pub faults: Faults,
     pub next_number: u64,
     pub next_session: i32,
@@ -246,6 +262,10 @@ impl World {
             streams: BTreeMap::new(),
             flights: Vec::new(),
             cut: vec![vec![false; members]; members],
+            dropped: vec![vec![None; members]; members],
+            costs: Costs::default(),
+            without_reports: None,
+            skipped_progress_rule: None,
             faults: Faults::NONE,
             next_number: 1,
             next_session: 1,
@@ -280,6 +300,10 @@ impl World {
         if let (Some(core), Some(rule)) = (&mut self.nodes[index].core, self.skipped_rule) {
             core.switch_off_for_repair(rule);
         }
+        if let (Some(core), Some(rule)) = (&mut self.nodes[index].core, self.skipped_progress_rule)
+        {
+            core.switch_off(rule);
+        }
         if seed.is_multiple_of(2) {
             self.report_holes(index);
         }
@@ -302,6 +326,10 @@ impl World {
         }
     }
 
+    fn carries_messages(&self, from: usize, to: usize) -> bool {
+        !self.cut[from][to] && self.dropped[from][to] != Some(Dropped::ConsensusPort)
+    }
+
     /// Puts a message into the network, which may lose, duplicate and delay it.
     pub fn send(
         &mut self,
@@ -310,7 +338,7 @@ impl World {
         introduction: Option<&Introduction>,
         message: &Message,
     ) {
-        if self.cut[from][to] || self.dice.one_in(self.faults.loss_one_in) {
+        if !self.carries_messages(from, to) || self.dice.one_in(self.faults.loss_one_in) {
             return;
         }
         let copies = if self.dice.one_in(self.faults.double_one_in) { 2 } else { 1 };
@@ -328,6 +356,13 @@ impl World {
         self.step += 1;
         self.inject_faults();
         self.step_fetches();
+        self.step_nodes(|world, index| {
+            world.deliver(index);
+            world.step_node(index);
+        });
+    }
+
+    fn step_nodes(&mut self, duty_cycle: fn(&mut Self, usize)) {
         for index in 0..self.nodes.len() {
             if self.nodes[index].core.is_none() {
                 if self.nodes[index].restart_at <= self.step {
@@ -336,8 +371,7 @@ impl World {
                 continue;
             }
             let before = self.trace.then(|| self.nodes[index].describe());
-            self.deliver(index);
-            self.step_node(index);
+            duty_cycle(self, index);
             let after = self.trace.then(|| self.nodes[index].describe());
             if before != after {
                 println!("{} {}", self.step, after.unwrap_or_default());
@@ -460,7 +494,7 @@ impl World {
         let step = self.step;
         let due: Vec<Flight> =
             flights.extract_if(.., |flight| flight.to == index && flight.due <= step).collect();
-        self.flights.append(&mut flights);
+        self.flights = flights;
         for flight in due {
             if let Some(introduction) = &flight.introduction {
                 self.introduce(index, flight.from, introduction);
@@ -480,6 +514,7 @@ impl World {
     /// never.
     pub fn heal(&mut self) {
         self.faults = Faults::NONE;
+        self.dropped.iter_mut().for_each(|row| row.fill(None));
         self.cut.iter_mut().for_each(|row| row.fill(false));
         for node in self.nodes.iter_mut().filter(|node| node.restart_at != u64::MAX) {
             node.restart_at = self.step;

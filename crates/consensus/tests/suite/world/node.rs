@@ -6,6 +6,7 @@
 //! docs/internals/invariants.md explains the invariants, such as I-6, and
 //! docs/internals/election.md the rules, such as H3.
 
+mod delays;
 mod holes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use wire::position::Position;
 use wire::time::Now;
 
 use super::{Entry, Event, Stream, World, term};
+pub use delays::{Costs, Delays, Dropped};
 pub use holes::Fetch;
 
 pub type Message = PeerMessage;
@@ -248,6 +250,7 @@ struct Agent {
     acks: Vec<(u64, i64, i64)>,
     /// Items of the last snapshot that the consensus module took.
     snapshot_items: Option<Vec<Item>>,
+    recorder: delays::Recorder,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -267,6 +270,8 @@ pub struct Node {
     pub core: Option<Box<Consensus>>,
     agent: Agent,
     service: Service,
+    pub delays: Delays,
+    process: delays::Process,
     /// When a node that is down starts again; `u64::MAX` if it was removed from the cluster.
     pub restart_at: u64,
     /// The open session of the client that sends to this node.
@@ -282,6 +287,8 @@ impl Node {
             core: None,
             agent: Agent::default(),
             service: Service::default(),
+            delays: Delays::default(),
+            process: delays::Process::default(),
             restart_at: 0,
             session: None,
         }
@@ -295,7 +302,8 @@ impl Node {
         let Some(core) = &self.core else { return format!("{} is not running", self.index) };
         format!(
             "{} {:?} {:?} term {} log term {} append {} log {} commit {} leader {:?} disk {} \
-             halt {:?} service {} image {:?} completions {:?} state {:?} obstacle {:?}",
+             halt {:?} service {} image {:?} completions {:?} state {:?} obstacle {:?} \
+             stall {:?}",
             self.index,
             core.election_state(),
             core.role(),
@@ -312,6 +320,7 @@ impl Node {
             self.agent.completions,
             core.module_state(),
             core.obstacle(),
+            core.health().stall,
         )
     }
 
@@ -335,6 +344,7 @@ impl Node {
         let mut core = Consensus::new(self.config.clone(), &recovery, seed, now);
         self.agent = Agent::default();
         self.service = Service::default();
+        self.process = delays::Process::default();
         self.session = None;
         let mut position = 0;
         if let Some((_, at, _, items)) = &snapshot {
@@ -684,7 +694,7 @@ impl World {
             if self.dice.one_in(self.faults.torn_one_in) { self.dice.below(4) } else { u64::MAX };
         let Some(mut core) = self.nodes[index].core.take() else { return false };
         let (mut count, mut sends, mut is_torn) = (0, Vec::new(), false);
-        let Node { disk, agent, .. } = &mut self.nodes[index];
+        let (step, Node { disk, agent, delays, process, .. }) = (self.step, &mut self.nodes[index]);
         let items = agent.snapshot_items.as_deref().unwrap_or_default();
         let check = &mut self.check;
         let digest = &mut self.digest;
@@ -697,6 +707,10 @@ impl World {
             count += 1;
             match action {
                 PeerAction::Persist(record) => {
+                    if step < *process.record_since.get_or_insert(step) + delays.sync {
+                        return Outcome::BackPressured;
+                    }
+                    process.record_since = None;
                     is_torn |= persist(disk, record, items, count + 1 >= crash_after);
                     if is_torn {
                         return Outcome::BackPressured;
@@ -839,7 +853,12 @@ impl World {
             ArchiveAction::StartCatchup { member, from } => {
                 self.start_catchup(index, member, from, due);
             }
-            ArchiveAction::RemoveCatchupDestination | ArchiveAction::StopCatchup { .. } => {}
+            ArchiveAction::RemoveCatchupDestination => {
+                if let Some(image) = &mut self.nodes[index].agent.image {
+                    image.is_catchup = false;
+                }
+            }
+            ArchiveAction::StopCatchup { .. } => {}
             ArchiveAction::TakeSnapshot { position, .. } => {
                 let mut items = Vec::new();
                 if let Some(core) = &self.nodes[index].core {

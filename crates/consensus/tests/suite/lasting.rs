@@ -1,0 +1,49 @@
+//! Runs clusters of cores under lasting faults. `crate::world::lasting` has the invariants.
+
+#![allow(clippy::print_stdout)] // The figures of a sweep.
+
+use consensus::ProgressRule;
+
+use crate::cluster::{first_seed, seeds};
+use crate::world::lasting::{Fault, Run};
+use crate::world::node::Dropped;
+
+#[test]
+fn a_sound_majority_serves_under_lasting_faults() {
+    let (first, count) = (first_seed(), seeds(500));
+    let (mut failures, mut faults_on_leader) = (0, 0);
+    for seed in first..first + count {
+        let mut run = Run::new(seed, None);
+        if let Err(violation) = run.run() {
+            println!("seed {seed}: {violation}");
+            failures += 1;
+        }
+        faults_on_leader += run.faults_on_leader;
+    }
+    println!(
+        "{count} seeds from {first}: {failures} failed, {faults_on_leader} faults on a leader"
+    );
+    assert_eq!(failures, 0);
+}
+
+#[test]
+fn each_rule_of_progress_is_needed() {
+    for (rule, fault, invariant) in [
+        (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),
+        (ProgressRule::GiveWayForReplication, Fault::Drop(Dropped::LongDatagrams), "I-36"),
+        (ProgressRule::GiveWayForService, Fault::SlowService, "I-36"),
+        (ProgressRule::GiveWayForSharedMemory, Fault::NoMemory, "I-36"),
+        (ProgressRule::GiveWayForIngress, Fault::NoIngress, "I-36"),
+        (ProgressRule::GiveWayForState, Fault::OtherState, "I-39"),
+        (ProgressRule::StandAside, Fault::Drop(Dropped::LongDatagrams), "I-36"),
+        (ProgressRule::LimitVeto, Fault::OneNeighbour, "I-36"),
+        (ProgressRule::CompareWithOthers, Fault::LongStep, "I-37"),
+        (ProgressRule::EndBackoff, Fault::LateFollowers, "I-36"),
+        (ProgressRule::TransferForKeptOut, Fault::CutLinks, "a sound member is kept out"),
+    ] {
+        let run = |seed, rule| Run::new(seed, rule).run_faults(&[fault]);
+        let fails = |&seed: &u64| run(seed, Some(rule)).is_err_and(|it| it.starts_with(invariant));
+        let seed = (0..300).find(fails).unwrap_or_else(|| panic!("{rule:?} is not found"));
+        assert_eq!(run(seed, None), Ok(()), "seed {seed} fails with {rule:?} too");
+    }
+}
