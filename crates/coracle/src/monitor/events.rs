@@ -10,6 +10,7 @@ use runtime::event_log::printable;
 use runtime::utc::utc;
 use serde_json::{Value, json};
 
+use super::health::is_in_state;
 use super::status::{ConsensusStatus, Phase, Status};
 use crate::inspect::cluster_control::state_name;
 use maintenance::JoinReporter;
@@ -272,6 +273,10 @@ impl MemberHistory {
             }
             changes.push((Level::Info, "ELECTION_ENDED", text));
         }
+        // A member looks for a leader only once it has joined, and its services have started.
+        if new == Phase::Voting && is_in_state(current, ModuleState::Init) {
+            self.phase_start_ms = now_ms;
+        }
         // A stalled member may find no leader although the others have one.
         let is_stalled = current.progress.as_ref().is_some_and(|it| it.stall_code != 0);
         let is_overdue =
@@ -398,6 +403,20 @@ mod tests {
         );
         assert_eq!(fixture.after(1, |it| it.leader_member_id = Some(2)), "NEW_LEADER");
         assert_eq!(fixture.after(1, |_| {}), "");
+    }
+
+    #[test]
+    fn a_long_start_is_no_lack_of_a_quorum() {
+        let mut fixture = Fixture::new();
+        let enter = |state: ModuleState| {
+            move |it: &mut ConsensusStatus| {
+                (it.phase, it.module_state) = (Phase::Voting, state_name(state as i64).into());
+            }
+        };
+        fixture.after(1, enter(ModuleState::Init));
+        assert_eq!(fixture.after(9_000, |_| {}), "");
+        assert!(!fixture.after(100, enter(ModuleState::Active)).contains("NO_QUORUM"));
+        assert_eq!(fixture.after(2_900, |_| {}), "NO_QUORUM");
     }
 
     #[test]

@@ -103,7 +103,7 @@ impl ConsensusStatus {
     }
 }
 
-fn is_in_state(consensus: &ConsensusStatus, state: ModuleState) -> bool {
+pub(super) fn is_in_state(consensus: &ConsensusStatus, state: ModuleState) -> bool {
     consensus.module_state == state_name(state as i64)
 }
 
