@@ -9,7 +9,7 @@
 #![allow(clippy::disallowed_methods)] // A benchmark reads the clock and starts threads.
 
 // The load on the machine is measured as in `coracle bench`.
-#[path = "../../../crates/cli/src/showcase/bench/cpu.rs"]
+#[path = "../../../crates/bench/src/cpu.rs"]
 mod cpu;
 mod etcd;
 mod load;

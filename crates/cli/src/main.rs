@@ -102,7 +102,8 @@ enum Command {
     /// Run orders through an order book, without a cluster, and print the result.
     Orders(showcase::orders::Arguments),
     /// Measure throughput and round-trip times. If Aeron's jar is given, measure Aeron too.
-    Bench(showcase::bench::Arguments),
+    #[cfg(feature = "bench")]
+    Bench(bench::Arguments),
 }
 
 /// Selects a driver.
@@ -170,7 +171,10 @@ fn main() -> ExitCode {
         Command::Top(arguments) => inspect::top::run(&arguments),
         Command::Doctor(arguments) => inspect::doctor::run(&arguments),
         Command::Orders(arguments) => showcase::orders::run(&arguments),
-        Command::Bench(arguments) => showcase::bench::run(&arguments),
+        #[cfg(feature = "bench")]
+        Command::Bench(arguments) => {
+            bench::run(&arguments, terminal::output::print, control::keys::create_all)
+        }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

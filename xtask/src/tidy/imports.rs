@@ -38,7 +38,7 @@ const SIMULATED: [&str; 19] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 33] = [
+const CRATES: [Crate; 34] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -134,7 +134,8 @@ const CRATES: [Crate; 33] = [
     Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &["coracle", "order-book"] },
-    Crate { name: "cli", layer: 8, imports: &["coracle", "order-book"] },
+    Crate { name: "bench", layer: 8, imports: &["coracle"] },
+    Crate { name: "cli", layer: 8, imports: &["coracle", "order-book", "bench"] },
     Crate { name: "c", layer: 8, imports: &["connection"] },
     Crate { name: "python", layer: 8, imports: &["os", "connection"] },
     Crate { name: "chaos", layer: 8, imports: &["coracle", "order-book"] },

@@ -1,5 +1,4 @@
-//! Commands that demonstrate and measure Coracle.
+//! Commands that demonstrate Coracle.
 
-pub(crate) mod bench;
 pub(crate) mod demo;
 pub(crate) mod orders;

@@ -12,7 +12,7 @@ use coracle::runtime::{Nanos, Now};
 
 use super::{START_TIMEOUT, Sessions, launch_member};
 use crate::Failure;
-use crate::showcase::bench::roles::{Options, warm_up};
+use crate::roles::{Options, warm_up};
 
 /// How often to check whether a member's election is complete, and whether the restarts are over.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
@@ -21,9 +21,7 @@ const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 const FINAL_SPAN: Nanos = Nanos::from_secs(1);
 
 /// A member that prints `SERVING` once its election is complete, and shuts down cleanly on SIGTERM.
-pub(in crate::showcase::bench::roles) fn restartable_member(
-    options: &Options,
-) -> Result<(), Failure> {
+pub(in crate::roles) fn restartable_member(options: &Options) -> Result<(), Failure> {
     let stop = os::signal::termination()?;
     let node = launch_member(options)?;
     let control = ClusterControl::open(node.directory(), 0)?;
@@ -115,7 +113,7 @@ impl CountingClient {
 
 /// Sends until the file named by the option `done` exists. Then prints the longest time between two
 /// echoes in nanoseconds, and the numbers of lost echoes, duplicate echoes and lost sessions.
-pub(in crate::showcase::bench::roles) fn count_echoes(options: &Options) -> Result<(), Failure> {
+pub(in crate::roles) fn count_echoes(options: &Options) -> Result<(), Failure> {
     let has_driver_thread = true;
     let mut sessions = Sessions::start(options, has_driver_thread)?;
     sessions.open()?;

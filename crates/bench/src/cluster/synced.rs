@@ -5,9 +5,9 @@ use super::{
     throughput,
 };
 use crate::Failure;
-use crate::showcase::bench::pairs::{Case, Runner};
-use crate::showcase::bench::report::{Better, Column, Run};
-use crate::showcase::bench::{disk, latency};
+use crate::pairs::{Case, Runner};
+use crate::report::{Better, Column, Run};
+use crate::{disk, latency};
 
 pub(super) const LATENCY_COLUMNS: &[Column] = &{
     let [p50, p90, p99, p99_9, max] = *latency::COLUMNS else { panic!("expected five columns") };

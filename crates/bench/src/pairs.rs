@@ -14,7 +14,6 @@ use super::side::{AeronRoles, Options, Process, Side};
 use super::warm_up::{Plan, WarmUp};
 use super::{latency, memory};
 use crate::Failure;
-use crate::terminal::output;
 
 /// Columns for the throughput of a stream.
 pub(crate) const RATE_COLUMNS: &[Column] = &[
@@ -28,6 +27,7 @@ pub(crate) const SAMPLES_MAX: u32 = 4 << 20;
 
 /// Settings of all measurements.
 pub(crate) struct BenchConfig {
+    pub(super) print: crate::Print,
     /// Aeron, if it is measured too.
     pub(crate) aeron: Option<AeronRoles>,
     /// Directory for the files of drivers, in shared memory if the host has it.
@@ -88,7 +88,7 @@ impl Sides {
 /// A process of Coracle or Aeron fails.
 pub(crate) fn run(case: &Case, config: &BenchConfig, sides: Sides) -> Result<(), Failure> {
     let Case { title, topology, columns, measure } = case;
-    output::print(format_args!("{title}{}\n{topology}\n", config.title_suffix))?;
+    (config.print)(format_args!("{title}{}\n{topology}\n", config.title_suffix))?;
     run_pairs(config, sides, columns, measure, |_| "")?;
     Ok(())
 }
@@ -105,7 +105,7 @@ pub(crate) fn run_pairs(
     measure: impl Fn(&mut Runner<'_>) -> Result<Run, Failure>,
     note: impl Fn(&Run) -> &'static str,
 ) -> Result<Vec<Pair>, Failure> {
-    output::print(format_args!("{}", report::header(columns)))?;
+    (config.print)(format_args!("{}", report::header(columns)))?;
     let warm_ups = RefCell::new(Vec::new());
     let run = |side| {
         let mut runner = Runner::open(config, side)?;
@@ -136,10 +136,10 @@ pub(crate) fn run_pairs(
             }
         };
         let rows = report::pair_rows(number, &pair, &note);
-        output::print(format_args!("{rows}{}", warm_ups.take().concat()))?;
+        (config.print)(format_args!("{rows}{}", warm_ups.take().concat()))?;
         pairs.push(pair);
     }
-    output::print(format_args!("{}\n", report::summary(&pairs, columns)))?;
+    (config.print)(format_args!("{}\n", report::summary(&pairs, columns)))?;
     Ok(pairs)
 }
 

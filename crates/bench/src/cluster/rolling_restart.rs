@@ -2,8 +2,8 @@
 
 use super::{Setup, client_options, member_options};
 use crate::Failure;
-use crate::showcase::bench::pairs::{Case, ProcessIndex, Runner};
-use crate::showcase::bench::report::{Better, Column, Run};
+use crate::pairs::{Case, ProcessIndex, Runner};
+use crate::report::{Better, Column, Run};
 
 pub(super) const CASE: Case = Case {
     title: "cluster rolling restart",

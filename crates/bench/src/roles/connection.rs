@@ -14,7 +14,7 @@ use coracle::{ClusterConnection, ConnectOptions, ConnectionError, os};
 
 use super::{Options, print_result, warm_up};
 use crate::Failure;
-use crate::showcase::bench::latency;
+use crate::latency;
 
 /// How long the last answers of a run may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,7 +12,7 @@ use super::{
     serve, wait_until, warm_up,
 };
 use crate::Failure;
-use crate::showcase::bench::latency;
+use crate::latency;
 
 pub(super) fn driver(options: &Options) -> Result<(), Failure> {
     serve(&[start_driver(options)?])

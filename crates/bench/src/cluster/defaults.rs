@@ -4,9 +4,9 @@
 use super::synced::{LATENCY_COLUMNS, RATE_COLUMNS, with_disk_rate, with_sync_time};
 use super::{LoadResult, largest_node_mib, throughput_values};
 use crate::Failure;
-use crate::showcase::bench::latency;
-use crate::showcase::bench::pairs::{Case, Runner, SAMPLES_MAX};
-use crate::showcase::bench::report::Run;
+use crate::latency;
+use crate::pairs::{Case, Runner, SAMPLES_MAX};
+use crate::report::Run;
 
 const LENGTH: u32 = 100;
 

@@ -10,8 +10,8 @@ use hdrhistogram::Histogram;
 use super::schedule::Schedule;
 use super::{ECHO_TIMEOUT, Sessions};
 use crate::Failure;
-use crate::showcase::bench::latency;
-use crate::showcase::bench::roles::{Options, print_result, warm_up};
+use crate::latency;
+use crate::roles::{Options, print_result, warm_up};
 
 /// A client that sends at a fixed rate.
 ///
@@ -100,7 +100,7 @@ impl FixedRate {
 }
 
 /// Measures latencies at a fixed rate. Writes a histogram of the latencies to a file.
-pub(in crate::showcase::bench::roles) fn load_at_rate(options: &Options) -> Result<(), Failure> {
+pub(in crate::roles) fn load_at_rate(options: &Options) -> Result<(), Failure> {
     let has_driver_thread = false;
     let mut sessions = Sessions::start(options, has_driver_thread)?;
     sessions.open()?;

@@ -1,9 +1,12 @@
-//! `coracle bench`: measures Coracle, and Aeron for comparison if its jar is given.
+//! Layer 8 of ARCHITECTURE.md: `coracle bench` measures Coracle, and Aeron if its jar is given.
 //!
 //! Coracle and Aeron are measured in turn, in pairs of runs, so that other load on the machine
 //! affects both. That load is printed for each run. Each measurement starts the same kinds of
 //! processes for Coracle as for Aeron. docs/reference/benchmarks.md describes the settings of
 //! these processes in "Settings of the measurements".
+
+#![forbid(unsafe_code)]
+#![allow(clippy::print_stdout, clippy::print_stderr)] // The measured processes print their results.
 
 mod archive;
 mod chart;
@@ -23,19 +26,28 @@ mod side;
 mod udp;
 mod warm_up;
 
-use std::path::PathBuf;
+use std::fmt;
+use std::path::{Path, PathBuf};
 
 use coracle::runtime::config::Setting as _;
 use coracle::runtime::{Nanos, point};
 
-use crate::Failure;
-use crate::terminal::output;
 use pairs::{BenchConfig, Case, Sides};
 use shape::ClusterShape;
 use side::{AeronRoles, WorkDirectory};
 
+/// Why a measurement has failed.
+pub type Failure = Box<dyn std::error::Error>;
+/// Writes to standard output.
+pub type Print = fn(fmt::Arguments<'_>) -> Result<(), Failure>;
+/// Makes, in a directory, the keys of this many members, `client.key` and `operator.key`.
+pub type CreateKeys = fn(&Path, u8) -> Result<(), Failure>;
+/// What the measurements need of the program `coracle`.
+type Program = (Print, CreateKeys);
+
+#[allow(missing_docs)] // Clap would use the text as help.
 #[derive(clap::Args)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[command(subcommand)]
     benchmark: Benchmark,
 }
@@ -126,13 +138,19 @@ struct Settings {
     aeron_options: Vec<(String, String)>,
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+/// Runs the command. Only the program `coracle` may call this: the measured processes are other
+/// commands of the running executable.
+///
+/// # Errors
+/// An argument is invalid, or a process or the output has failed.
+pub fn run(arguments: &Arguments, print: Print, create_keys: CreateKeys) -> Result<(), Failure> {
+    let program = (print, create_keys);
     match &arguments.benchmark {
-        Benchmark::Ipc(settings) => measure(settings, &ipc::CASES),
-        Benchmark::Udp(settings) => measure(settings, &udp::CASES),
-        Benchmark::Archive(settings) => measure(settings, &archive::CASES),
-        Benchmark::Growth(settings) => measure(settings, &growth::CASES),
-        Benchmark::Cluster(arguments) => measure_cluster(arguments),
+        Benchmark::Ipc(settings) => measure(settings, &ipc::CASES, program),
+        Benchmark::Udp(settings) => measure(settings, &udp::CASES, program),
+        Benchmark::Archive(settings) => measure(settings, &archive::CASES, program),
+        Benchmark::Growth(settings) => measure(settings, &growth::CASES, program),
+        Benchmark::Cluster(arguments) => measure_cluster(arguments, program),
         Benchmark::Role { name, options } => roles::run(name, options),
     }
 }
@@ -143,17 +161,17 @@ fn parse_option(text: &str) -> Result<(String, String), String> {
     Ok((name.to_string(), value.to_string()))
 }
 
-fn measure(settings: &Settings, cases: &[Case]) -> Result<(), Failure> {
-    let (_directories, config) = prepare(settings)?;
+fn measure(settings: &Settings, cases: &[Case], program: Program) -> Result<(), Failure> {
+    let (_directories, config) = prepare(settings, program)?;
     run_cases(settings, cases, &config, Sides::BOTH)
 }
 
-fn measure_cluster(arguments: &ClusterArguments) -> Result<(), Failure> {
+fn measure_cluster(arguments: &ClusterArguments, program: Program) -> Result<(), Failure> {
     let ClusterArguments { settings, shape, length, rates, svg } = arguments;
     if !rates.is_empty() {
         rates::check(*length, svg.as_deref())?;
     }
-    let (_directories, mut config) = prepare(settings)?;
+    let (_directories, mut config) = prepare(settings, program)?;
     config.length = *length;
     config.shape = *shape;
     let length_text = length.map(|length| format!(", {length} B")).unwrap_or_default();
@@ -183,9 +201,12 @@ fn run_cases(
 
 /// Creates the directories of the measurements, and compiles the Java programs that measure Aeron
 /// (its "roles") if Aeron's jar is given. The directories are removed when they are dropped.
-fn prepare(settings: &Settings) -> Result<([WorkDirectory; 2], BenchConfig), Failure> {
+fn prepare(
+    settings: &Settings,
+    (print, create_keys): Program,
+) -> Result<([WorkDirectory; 2], BenchConfig), Failure> {
     if point::ARE_BUILT_IN {
-        output::print(format_args!(
+        print(format_args!(
             "warning: this program contains fault-injection hooks, which make it slower: build it \
              with `cargo build --release`, without `--workspace`\n\n"
         ))?;
@@ -197,8 +218,9 @@ fn prepare(settings: &Settings) -> Result<([WorkDirectory; 2], BenchConfig), Fai
     let disk = WorkDirectory::create(&settings.disk)?;
     let class_path = settings.aeron.as_deref();
     let keys = settings.encrypted.then(|| memory.path().join("keys"));
-    keys.iter().try_for_each(|path| crate::control::keys::create_all(path, 7))?;
+    keys.iter().try_for_each(|path| create_keys(path, 7))?;
     let config = BenchConfig {
+        print,
         keys,
         aeron: class_path.map(|jar| AeronRoles::prepare(jar, memory.path())).transpose()?,
         memory: memory.path().to_path_buf(),

@@ -22,7 +22,7 @@ use coracle::{Node, client, driver, os};
 use super::transport::start_driver;
 use super::{FRAGMENT_LIMIT, Options, print_result, room_for_times, warm_up};
 use crate::Failure;
-use crate::showcase::bench::latency;
+use crate::latency;
 
 pub(super) use fixed_rate::load_at_rate;
 pub(super) use rolling_restart::{count_echoes, restartable_member};

@@ -12,7 +12,6 @@ use super::pairs::{self, BenchConfig, Sides};
 use super::report::{self, Better, Column, Pair, Run};
 use super::{cluster, latency};
 use crate::Failure;
-use crate::terminal::output;
 
 const TOPOLOGY: &str = "\
     members (driver, archive on disk, consensus module, echo service) and a client, each in its \
@@ -99,7 +98,7 @@ impl RateResult {
 /// A process of Coracle or Aeron fails, or the file cannot be written.
 pub(crate) fn run(config: &BenchConfig, rates: &[u32], svg: Option<&Path>) -> Result<(), Failure> {
     let title = format!("cluster latency at fixed rates{}", config.title_suffix);
-    output::print(format_args!("{title}\n{TOPOLOGY}\n\n"))?;
+    (config.print)(format_args!("{title}\n{TOPOLOGY}\n\n"))?;
     let mut rates = rates.to_vec();
     rates.sort_unstable();
     rates.dedup();
@@ -107,12 +106,12 @@ pub(crate) fn run(config: &BenchConfig, rates: &[u32], svg: Option<&Path>) -> Re
     let mut results = Vec::new();
     for rate in rates {
         if !sides.coracle && !sides.aeron {
-            output::print(format_args!(
+            (config.print)(format_args!(
                 "{rate} messages/s: skipped, a lower rate was not achieved\n"
             ))?;
             continue;
         }
-        output::print(format_args!("{rate} messages/s\n"))?;
+        (config.print)(format_args!("{rate} messages/s\n"))?;
         let note = |run: &Run| if is_stable(rate, &run.values) { "" } else { "  not stable" };
         let measure = |runner: &mut pairs::Runner<'_>| cluster::at_rate(runner, rate);
         let pairs = pairs::run_pairs(config, sides, COLUMNS, measure, note)?;
@@ -124,7 +123,7 @@ pub(crate) fn run(config: &BenchConfig, rates: &[u32], svg: Option<&Path>) -> Re
                 .map_err(|error| format!("{}: {error}", path.display()))?;
         }
     }
-    output::print(format_args!("{}", table(&results)))
+    (config.print)(format_args!("{}", table(&results)))
 }
 
 /// Whether a run or a median with these values has achieved the rate.
