@@ -17,6 +17,10 @@ use crate::host::{EventOutcome, Host};
 const FRAGMENT_LIMIT: usize = 512;
 /// Time until a refused subscription is requested again.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
+/// A module names only a stream that exists, and the driver reports its image together with the
+/// subscription. So a stream without an image after this time has ended. The next election waits
+/// until the container says so.
+const IMAGE_TIMEOUT: Nanos = Nanos::from_secs(1);
 
 /// By this alias of a subscription, the module finds out how far a service has read.
 pub(super) fn alias(service_id: i32) -> String {
@@ -59,6 +63,8 @@ pub(crate) struct Joining {
     pub(crate) join: LogToJoin,
     channel: String,
     started: Nanos,
+    /// `Nanos::MAX` until the subscription is open.
+    image_deadline: Nanos,
     state: SubscriptionState,
 }
 
@@ -91,7 +97,8 @@ impl Joining {
             .map_err(|error| format!("log channel {}: {error}", join.channel))?;
         let channel = uri.with("alias", alias(service_id)).to_string();
         let pending = handle.add_subscription(&channel, StreamId(join.stream_id));
-        Ok(Self { join, channel, started: now.mono, state: SubscriptionState::Pending(pending) })
+        let state = SubscriptionState::Pending(pending);
+        Ok(Self { join, channel, started: now.mono, image_deadline: Nanos::MAX, state })
     }
 
     /// One pass. Returns `self` only with [`JoinProgress::Waiting`]: otherwise joining is over.
@@ -111,6 +118,7 @@ impl Joining {
                 Ok(None) => {}
                 Ok(Some(subscription)) => {
                     self.state = SubscriptionState::Open(subscription);
+                    self.image_deadline = now.mono + IMAGE_TIMEOUT;
                     done = 1;
                 }
                 Err(error) => {
@@ -140,7 +148,7 @@ impl Joining {
             }
             return Ok(self.start_reading(image));
         }
-        let deadline = self.started + timeout;
+        let deadline = self.image_deadline.min(self.started + timeout);
         if now.mono >= deadline {
             let timed_out = JoinProgress::TimedOut(self.describe_timeout());
             return Ok((None, timed_out));

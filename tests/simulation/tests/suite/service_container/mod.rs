@@ -144,6 +144,18 @@ fn a_container_joins_the_next_log_where_the_last_one_ended() {
     assert_eq!(fixture.next_answer(&mut client), b"echo again");
 }
 
+#[test]
+fn a_container_soon_gives_up_a_log_that_has_ended_before_it_could_join() {
+    let mut fixture = Fixture::with_log(23, Role::Follower);
+    fixture.module.end_log();
+    fixture.join(Role::Follower);
+    fixture.module.end_log();
+    let began = fixture.now().mono;
+    assert!(fixture.until(|fixture| fixture.module.acks.len() == 3));
+    assert_eq!(fixture.module.acks[2].relevant_id, wire::cluster::service::LOG_NOT_JOINED);
+    assert!((fixture.now().mono - began).as_millis() < 1_500);
+}
+
 /// The first log ends in the middle of a long message. The container also leaves the second log in
 /// the middle of this message, and the third log starts where the second one did.
 #[test]
