@@ -10,6 +10,7 @@ use os::files::OsFiles;
 use os::read_only;
 use runtime::Now;
 use runtime::files::Files as _;
+use runtime::lock_owners::LockOwners;
 use wire::cluster::mark::{ComponentType, ERROR_LOG_OFFSET};
 use wire::message::Message as _;
 
@@ -117,9 +118,13 @@ impl MarkFile {
     /// Whether the owner runs, judging by its heartbeat and by the lock of its directory.
     pub(super) fn is_alive(&self, now: Now) -> bool {
         match now.epoch_millis().saturating_sub(self.activity_ms) {
-            ..UNLOCKED_LIVENESS_TIMEOUT_MS => true,
             LIVENESS_TIMEOUT_MS.. => false,
-            _ => !read_only::is_unlocked(&self.lock_path),
+            _ if !read_only::is_unlocked(&self.lock_path) => true,
+            UNLOCKED_LIVENESS_TIMEOUT_MS.. => false,
+            // An owner that has held the lock was killed. Its counters look alive while the driver
+            // of the next process starts.
+            _ => !LockOwners::read(&OsFiles, &self.lock_path)
+                .is_ok_and(|owners| owners.includes(self.process_id, self.start_ms)),
         }
     }
 }
@@ -231,6 +236,20 @@ mod tests {
         let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
         fs::create_dir_all(&path).unwrap();
         path
+    }
+
+    #[test]
+    fn a_free_lock_shows_at_once_that_its_owner_is_dead() {
+        let lock_path = std::env::temp_dir().join(format!("coracle-owner-{}", std::process::id()));
+        let now = os::clock::now();
+        let (start_ms, activity_ms) = (now.epoch_millis(), now.epoch_millis());
+        let mark =
+            MarkFile { process_id: 7, start_ms, activity_ms, lock_path, ..Default::default() };
+        std::fs::write(&mark.lock_path, "").unwrap();
+        assert!(mark.is_alive(now), "Aeron takes no lock");
+        LockOwners::default().add_owner(&OsFiles, &mark.lock_path, 7, now).unwrap();
+        assert!(!mark.is_alive(now));
+        std::fs::remove_file(&mark.lock_path).unwrap();
     }
 
     #[test]
