@@ -410,7 +410,7 @@ mod tests {
         let mut fixture = Fixture::new();
         let enter = |state: ModuleState| {
             move |it: &mut ConsensusStatus| {
-                (it.phase, it.module_state) = (Phase::Voting, state_name(state as i64).into());
+                (it.phase, it.module_state) = (Phase::Voting, state_name(state as i64));
             }
         };
         fixture.after(1, enter(ModuleState::Init));

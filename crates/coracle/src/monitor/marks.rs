@@ -245,11 +245,11 @@ mod tests {
         let (start_ms, activity_ms) = (now.epoch_millis(), now.epoch_millis());
         let mark =
             MarkFile { process_id: 7, start_ms, activity_ms, lock_path, ..Default::default() };
-        std::fs::write(&mark.lock_path, "").unwrap();
+        fs::write(&mark.lock_path, "").unwrap();
         assert!(mark.is_alive(now), "Aeron takes no lock");
         LockOwners::default().add_owner(&OsFiles, &mark.lock_path, 7, now).unwrap();
         assert!(!mark.is_alive(now));
-        std::fs::remove_file(&mark.lock_path).unwrap();
+        fs::remove_file(&mark.lock_path).unwrap();
     }
 
     #[test]
