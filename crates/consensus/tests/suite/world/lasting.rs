@@ -211,7 +211,8 @@ impl Run {
             let pause = self.world.dice.below(steps(4_000));
             self.run_for(pause)?;
             let other = self.world.dice.below(members as u64) as usize;
-            if members == 5 && self.world.dice.one_in(2) {
+            // docs/concepts/guarantees.md excepts two sick members beside one without reports.
+            if members == 5 && self.world.dice.one_in(2) && self.world.without_reports.is_none() {
                 let fault = self.world.dice.pick(&Fault::SIMPLE);
                 self.sicken(fault, self.world.leader().unwrap_or(other));
             } else {
