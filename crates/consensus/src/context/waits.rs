@@ -232,9 +232,9 @@ impl Waits {
     /// `is_first` is true for the appointed leader. If none is appointed, it is true for the member
     /// with the newest log, or with the lowest id if several members have that log. That member
     /// does not wait, except in two cases. After a failed election it waits for a random time, up
-    /// to half a ballot. Right after the start of the node it waits for up to two canvass
-    /// intervals, because other members may not be able to receive its request yet. All other
-    /// members wait longer, up to a whole ballot.
+    /// to half a ballot, but stands last after the second and the fourth. Right after the start of
+    /// the node it waits for up to two canvass intervals, because other members may not be able to
+    /// receive its request yet. All other members wait longer, up to a whole ballot.
     pub(crate) fn nomination_delay(&mut self, is_first: bool, is_node_start: bool) -> Nanos {
         // The delays grow with failed elections, up to a limit: the heartbeat timeout, or four
         // times `vote_sync_time` if that is longer. A candidate requests votes only after it has
@@ -244,6 +244,9 @@ impl Waits {
         match (is_first, self.failures) {
             (true, 0) if is_node_start => Nanos(half.min(2 * self.length(Wait::CanvassInterval).0)),
             (true, 0) => Nanos(0),
+            // This member may hear a quorum that does not hear it. If it always stood first, it
+            // would take the votes that another member needs.
+            (true, 2 | 4) => Nanos(2 * half - self.random.below(half / 16)),
             (true, _) => Nanos(self.random.below(half)),
             (false, _) => Nanos(half + self.random.below(half)),
         }

@@ -27,6 +27,11 @@ fn a_sound_majority_serves_under_lasting_faults() {
 }
 
 #[test]
+fn a_candidate_that_no_quorum_hears_does_not_always_stand_first() {
+    assert_eq!(Run::new(46_603, None).run(), Ok(()));
+}
+
+#[test]
 fn each_rule_of_progress_is_needed() {
     for (rule, fault, invariant) in [
         (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),

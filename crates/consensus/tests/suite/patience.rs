@@ -23,8 +23,8 @@ fn become_candidate(bench: &mut Bench) -> LeadershipTermId {
         bench.core.handle(at(bench.ms), Input::Peer(canvass(member, -1, 0)));
     }
     bench.tick(1);
-    // After failed ballots, the member waits for up to 5 s before it requests votes.
-    bench.tick(5_000);
+    // After failed ballots, the member waits for up to 10 s before it requests votes.
+    bench.tick(10_000);
     assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
     let candidate_term = bench.peers().into_iter().find_map(|action| match action {
         PeerAction::Send { message: PeerMessage::RequestVote(m), .. } => Some(m.candidate_term_id),
