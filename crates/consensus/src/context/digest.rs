@@ -255,9 +255,8 @@ impl Context {
         writer.maybe_position(Some(commit_position).filter(matters).copied());
         writer.maybe_member(*closed_leader);
         if writer.with_fine_steps {
-            let timeout = self.wait(Wait::LeaderInCanvass);
             writer.flag(*is_extended_canvass);
-            writer.flag(*last_update + timeout <= now.mono);
+            writer.flag(*last_update + self.wait(Wait::LeaderInCanvass) <= now.mono);
         }
         if writer.with_fine_steps || !(leads || follows) {
             writer.flag(is_due(*last_forced_election, self.wait(Wait::ForcedElection), now.mono));

@@ -105,7 +105,7 @@ pub(crate) enum Wait {
     /// follower to count as able, and its disk may be as slow as this member's.
     JoinSyncs,
     /// A leader transfers its leadership once an able member has not got its log for this long.
-    /// The fault may be that member's own, so the wait doubles with each transfer that did not help.
+    /// The fault may be that member's own, so the wait doubles with each futile transfer.
     KeptOut { transfers: u32 },
     /// How long a member lets others stand first. They may need a heartbeat timeout to find that
     /// there is no leader, and another one for their nomination.
@@ -326,7 +326,7 @@ pub(crate) fn is_due(last: Option<Nanos>, interval: Nanos, now: Nanos) -> bool {
 mod tests {
     use super::*;
 
-    /// The outages in milliseconds that a leader's disk or link, its ingress, and its service cause.
+    /// The outages in milliseconds that a leader's disk or link, ingress and service cause.
     fn outages(waits: &Waits) -> [i64; 3] {
         let ms = |wait| waits.length(wait).as_millis();
         // The report that the leader gave way, the canvass, a nomination, a ballot and the join.

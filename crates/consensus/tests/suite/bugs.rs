@@ -10,7 +10,7 @@ use consensus::Rules;
 type Switch = (&'static str, fn(&mut Rules));
 
 /// A short name for each rule, and how to switch it off. The last two rules have no id.
-/// Rules that these seeds seldom need are left to docs/internals/model-check.md and to the tests of
+/// Rules that these seeds rarely need are left to docs/internals/model-check.md and to the tests of
 /// single cores.
 const SWITCHES: [Switch; 11] = [
     ("p1", |rules| rules.p1_persist_before_vote = false),
