@@ -555,6 +555,11 @@ impl MemberChecker {
         find_difference(disk, &self.committed, as_position(self.committed.len()))
     }
 
+    /// False for a moment after a snapshot, until the archive has stopped its recordings.
+    pub(super) fn are_catalogs_settled(&self) -> bool {
+        self.members.iter().all(|record| record.disk.check_catalog().is_ok())
+    }
+
     /// Called at the end of a run: checks that every disk has the committed log (I-8).
     pub(super) fn check_final_logs(&mut self) {
         for member in 0..self.members.len() {

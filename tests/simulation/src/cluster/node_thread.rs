@@ -16,6 +16,8 @@ use crate::lock;
 const RELIEF_DELAY: Nanos = Nanos::from_millis(120);
 /// How long a starved member runs at a time.
 const TIME_SLICE: Nanos = Nanos::from_millis(3);
+/// A time slice has at least this many passes, however coarse the steps of the world are.
+const SLICE_PASSES_MIN: u32 = 6;
 
 /// How long the main services of the members take. All times are those of the world.
 #[derive(Debug, Default)]
@@ -67,20 +69,24 @@ pub(super) struct NodeThread {
     relief: Relief,
     /// When the relief thread takes over; `None` while the service is not busy.
     relief_at: Option<Nanos>,
+    /// Of a starved member: the number of its last time slice, and the passes in it.
+    slice: (i64, u32),
     member: usize,
     oracle: Arc<Mutex<Oracle>>,
 }
 
 impl NodeThread {
     pub(super) fn new(node: Node, member: usize, oracle: Arc<Mutex<Oracle>>) -> Self {
-        Self { relief: node.relief(), node, relief_at: None, member, oracle }
+        Self { relief: node.relief(), node, relief_at: None, slice: (0, 0), member, oracle }
     }
 
     /// For how much longer the threads wait for a core; `None` if they have one.
-    fn time_without_core(&self, now: Now) -> Option<Nanos> {
+    fn time_without_core(&mut self, now: Now) -> Option<Nanos> {
         let period = *lock(&self.oracle).service_times.slice_periods.get(&self.member)?;
         let elapsed = Nanos(now.mono.0.rem_euclid(period.0));
-        (elapsed >= TIME_SLICE).then(|| period - elapsed)
+        let number = now.mono.0.div_euclid(period.0);
+        self.slice = (number, if self.slice.0 == number { self.slice.1 + 1 } else { 0 });
+        (elapsed >= TIME_SLICE && self.slice.1 >= SLICE_PASSES_MIN).then(|| period - elapsed)
     }
 
     /// For how much longer the service is busy; `None` if it has returned.

@@ -333,6 +333,7 @@ impl SimulationRun {
                 && self.world.elapsed() >= began + CALM_TIME
                 && lock(&self.oracle).open_sessions.len() <= clients
                 && self.describe_missing_recovery().is_empty()
+                && self.checker.are_catalogs_settled()
             {
                 break;
             }
