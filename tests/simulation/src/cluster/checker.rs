@@ -385,13 +385,8 @@ impl MemberChecker {
         if view.has_lost_entries && view.append < last.append {
             record.append_at_exit = last.append;
         }
-        let summary = |view: &CoreView| {
-            (view.is_leading, view.election, view.term, view.is_leading && view.is_in_snapshot)
-        };
-        if summary(&view) != summary(&last) {
-            let CoreView { election, term, append, commit, .. } = view;
-            let leader = if view.is_in_snapshot { ", leader in a snapshot" } else { ", leader" };
-            let role = if view.is_leading { leader } else { "" };
+        if view.summary() != last.summary() {
+            let ((election, term, role), CoreView { append, commit, .. }) = (view.summary(), view);
             lock(&self.oracle).log(format_args!(
                 "member {member} {election:?} term {term} append {append} commit {commit}{role}"
             ));

@@ -94,6 +94,12 @@ impl Default for CoreView {
 }
 
 impl CoreView {
+    /// The history of a run has a line for each change of these values.
+    pub(super) const fn summary(&self) -> (ElectionState, i64, &'static str) {
+        let leader = if self.is_in_snapshot { ", leader in a snapshot" } else { ", leader" };
+        (self.election, self.term, if self.is_leading { leader } else { "" })
+    }
+
     /// Whether no election is under way: the member leads, follows, or has halted.
     pub(super) fn is_election_closed(&self) -> bool {
         self.election == ElectionState::Closed

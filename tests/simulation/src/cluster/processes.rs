@@ -31,6 +31,8 @@ const SNAPSHOT_TIME_MAX: Nanos = Nanos::from_secs(3);
 /// other processes may have expired. In a hostile run ([`Plan::is_hostile`]), a member that refused
 /// to start is started again after this time.
 const LONG_PAUSE: Nanos = Nanos::from_secs(3);
+/// How long a disk goes on ignoring syncs until the cluster could survive its power cut.
+const POWER_CUT_WAIT_MAX: Nanos = Nanos::from_secs(5);
 /// Time after which the last heartbeat in a mark file has expired, even with a clock that drifts.
 const MARK_FILE_EXPIRY: Nanos = Nanos::from_secs(11);
 
@@ -399,6 +401,8 @@ impl SimulationRun {
                     // The effect of a disk that ignores syncs shows only when the power is cut.
                     if kind == FaultKind::IgnoredSyncs && self.can_lose_disk(member) {
                         self.cut_power(member, 2_000, &mut rng);
+                    } else if kind == FaultKind::IgnoredSyncs && now < until + POWER_CUT_WAIT_MAX {
+                        continue;
                     }
                     self.repair(member);
                 }

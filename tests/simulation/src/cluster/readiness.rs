@@ -44,7 +44,7 @@ impl SimulationRun {
     }
 
     /// Whether the manual lets an operator take this member's disk: all others are ready. The test
-    /// adds only what no member can know, which is whether a disk has a fault that has not shown yet.
+    /// adds what no member knows: hidden faults of disks, and who has the only copy of a piece.
     pub(super) fn may_operator_replace(&self, member: usize) -> bool {
         let is_reliable =
             |it: usize| self.members[it].last_synced.is_none() && !self.checker.is_corrupt(it);
