@@ -149,7 +149,8 @@ fn a_loss_is_named_stays_visible_and_ends_when_the_files_are_put_back() -> TestR
     let count = 1 + removed.span.last.number - removed.span.before.number;
     let is_settled = |it: &Fixture| all_show(it, FEED_LOST, count) && all_show(it, FEED_GAPS, 0);
     assert!(fixture.wait(15_000, is_settled)?);
-    // After a restart, a member knows that without the others.
+    // After a restart, a member knows that without the others, once it has written its note.
+    fixture.run(200)?;
     (0..2).for_each(|member| fixture.stop(member));
     fixture.start(0);
     fixture.run(3_000)?;
