@@ -6,6 +6,7 @@
 use crate::world::check::{Check, Totals};
 use crate::world::{
     Faults, World, run_with_corruption, run_with_damage, run_with_faults, run_with_replaced_disks,
+    run_with_slow_loads,
 };
 use consensus::Rules;
 
@@ -86,6 +87,14 @@ fn three_members_with_replaced_disks_keep_the_invariants() {
 fn five_members_with_replaced_disks_keep_the_invariants() {
     let totals = run(5, seeds(30), run_with_replaced_disks);
     assert!(totals.replaced > 30, "{totals:?}");
+}
+
+#[test]
+fn members_that_elect_while_their_services_load_keep_the_invariants() {
+    for (members, count) in [(3, 80), (5, 40)] {
+        let totals = run(members, seeds(count), run_with_slow_loads);
+        assert!(totals.steps_recording_only > 10 * count, "{totals:?}");
+    }
 }
 
 #[test]

@@ -26,7 +26,7 @@ struct Leader {
     followers: Vec<(MemberId, Option<ProgressReport>)>,
 }
 
-fn report(from: MemberId) -> ProgressReport {
+pub(crate) fn report(from: MemberId) -> ProgressReport {
     ProgressReport {
         leadership_term_id: 0,
         log_position: 0,

@@ -37,6 +37,8 @@ pub struct Totals {
     pub replaced: u64,
     /// Damaged entries that were repaired.
     pub repaired: u64,
+    /// Steps in which a member recorded the log while its service loaded a snapshot.
+    pub steps_recording_only: u64,
 }
 
 impl Totals {
@@ -67,6 +69,7 @@ impl Totals {
         self.regains += other.regains;
         self.replaced += other.replaced;
         self.repaired += other.repaired;
+        self.steps_recording_only += other.steps_recording_only;
     }
 }
 

@@ -226,6 +226,8 @@ pub struct World {
     pub replace_one_in: u64,
     /// [`run`] sets `faults.damage_one_in` to this value.
     pub damage_one_in: u64,
+    /// Longest time that a service takes to start.
+    pub load_steps_max: u64,
     /// The pieces under way.
     pub fetches: Vec<Fetch>,
     /// A rule for holes that no member follows after its next start.
@@ -275,6 +277,7 @@ impl World {
             workload: true,
             replace_one_in: 0,
             damage_one_in: 0,
+            load_steps_max: 0,
             fetches: Vec::new(),
             skipped_rule: None,
             silent: Vec::new(),
@@ -297,6 +300,7 @@ impl World {
         let (seed, now) = (self.dice.roll(), self.now());
         self.check.totals.snapshot_restarts += u64::from(self.nodes[index].disk.snapshot.is_some());
         self.nodes[index].start(seed, now);
+        self.delay_load(index);
         if let (Some(core), Some(rule)) = (&mut self.nodes[index].core, self.skipped_rule) {
             core.switch_off_for_repair(rule);
         }
@@ -603,6 +607,21 @@ pub fn run_with_replaced_disks(
     let mut world = World::new(seed, members, rules);
     world.replace_one_in = 150;
     run(world, seed, 0, steps)
+}
+
+/// Like [`run_with_faults`], but services may take long to start. Of four pairs of seeds, one also
+/// has damaged entries, one empty disks, and one corrupt recordings.
+pub fn run_with_slow_loads(
+    seed: u64,
+    members: usize,
+    rules: Rules,
+    steps: u64,
+) -> (Check, Option<String>) {
+    let mut world = World::new(seed, members, rules);
+    let (damage, replace, corrupt) =
+        [(0, 0, 0), (40, 0, 0), (0, 150, 0), (0, 0, 100)][(seed / 2 % 4) as usize];
+    (world.load_steps_max, world.damage_one_in, world.replace_one_in) = (1_000, damage, replace);
+    run(world, seed, corrupt, steps)
 }
 
 /// Runs `world` as [`run_with_faults`] describes. Odd seeds have harsh faults.

@@ -8,6 +8,7 @@
 
 mod delays;
 mod holes;
+mod loading;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -413,6 +414,7 @@ impl World {
 
     /// One duty cycle of the agent. It ends early if the node crashes.
     pub fn step_node(&mut self, index: usize) {
+        self.step_load(index);
         self.feed_completions(index);
         self.find_corruption(index);
         self.find_holes(index);
