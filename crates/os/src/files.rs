@@ -327,9 +327,13 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn reserve(&self, length: u64) -> io::Result<()> {
-        // A file on tmpfs needs no disk blocks, so this only sets its length. Allocating the pages
-        // of a whole segment at once would keep a core busy for milliseconds.
-        if file_system::type_of(&self.0).is_ok_and(|kind| kind == file_system::TMPFS) {
+        // A long file on tmpfs only gets its length. Allocating the pages of a whole segment at
+        // once would keep a core busy for milliseconds. But mark files are read through mappings,
+        // and on a full tmpfs a load from a hole ends the process with SIGBUS.
+        const ALLOCATED_LENGTH_MAX: u64 = 2 << 20;
+        if length > ALLOCATED_LENGTH_MAX
+            && file_system::type_of(&self.0).is_ok_and(|kind| kind == file_system::TMPFS)
+        {
             return self.0.set_len(length);
         }
         let before = self.length()?;
@@ -415,6 +419,17 @@ mod tests {
         assert_eq!(usable_space(0, 0, 4_096), u64::MAX);
         assert_eq!(usable_space(10, 0, 4_096), 0);
         assert_eq!(usable_space(10, 2, 4_096), 8_192);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_reserved_file_of_the_length_of_a_mark_file_has_no_holes_on_tmpfs() {
+        let path = Path::new("/dev/shm").join(format!("coracle-reserved-{}", std::process::id()));
+        let length = (1 << 20) + 8_192;
+        OsFiles.create(&path).unwrap().reserve(length).unwrap();
+        let allocated = path.metadata().unwrap().blocks() * 512;
+        fs::remove_file(&path).unwrap();
+        assert!(allocated >= length, "{allocated}");
     }
 
     #[test]
