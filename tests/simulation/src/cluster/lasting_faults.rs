@@ -221,6 +221,7 @@ impl SimulationRun {
         let mut millis = |choices: &[i64]| Nanos::from_millis(pick(rng, choices));
         let details = match kind {
             FaultKind::LongStep | FaultKind::AllSyncsSlow => {
+                self.await_end_of_snapshot()?;
                 self.slow_all_members(kind, millis(&[300, 1_500, 3_000]));
                 return Ok(());
             }
@@ -256,6 +257,17 @@ impl SimulationRun {
         lock(&self.oracle).totals.sick_leaders += u64::from(is_leader);
         self.lasting.sick.insert(member);
         self.liveness.on_sick_member(kind, description);
+        Ok(())
+    }
+
+    /// Otherwise the followers could have finished a snapshot, and only the leader would be slow.
+    fn await_end_of_snapshot(&mut self) -> Result<(), Failure> {
+        let end = self.world.elapsed() + Nanos::from_secs(5);
+        while self.world.elapsed() < end
+            && self.checker.views().iter().any(|it| it.is_leading && it.is_in_snapshot)
+        {
+            self.run(Nanos::from_millis(10))?;
+        }
         Ok(())
     }
 
