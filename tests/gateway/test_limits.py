@@ -44,8 +44,11 @@ def test_connections_and_requests_in_flight(lab: Lab) -> None:
         "--token-file=tokens",
         "--anonymous",
     )
-    held = [raw(url, f"{POST}content-length: 1\r\n\r\n") for _ in range(2)]
-    until(lambda: http.post(f"{url}/request").status_code == 429)
+    # The gateway asks for a body once the request has its place. A further request that came
+    # earlier could take that place.
+    held = [raw(url, f"{POST}expect: 100-continue\r\ncontent-length: 1\r\n\r\n") for _ in range(2)]
+    assert [it.recv(12)[9:] for it in held] == [b"100", b"100"]
+    assert http.post(f"{url}/request").status_code == 429
     held.append(raw(url))
     assert status(url, f"{POST}\r\n") == 503
     assert http.post(f"{url}/request").headers["retry-after"] == "1"
