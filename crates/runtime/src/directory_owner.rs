@@ -6,10 +6,10 @@
 //! a new owner takes the lock, checks the old mark file, and then replaces it by a new one:
 //!
 //! ```text
-//! DirectoryOwner::lock -> EarlierMark::take_over -> OwnMark::replace -> DirectoryOwner::finish
+//! DirectoryOwner::lock -> EarlierMark::take_over -> OwnMark::create -> DirectoryOwner::finish
 //! ```
 //!
-//! The callers are the archive, the consensus module and the service container. They encode the
+//! The callers are the archive, the consensus module and the service container. They fill in the
 //! header of their mark file, and turn the results into their own errors.
 
 use std::io;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use memory::buffer::AtomicBuffer;
 use memory::mark_file::{MarkFile, TakeOverError};
 use wire::bytes::SemanticVersion;
-use wire::message::MessageHeader;
+use wire::message::{Message, MessageHeader};
 use wire::time::{Nanos, Now};
 
 use crate::files::{FileLock, Files, create_durable_directory, lock_with_retries, write_all_at};
@@ -45,6 +45,29 @@ pub struct MarkKind {
     pub template_id: u16,
     /// Offsets of the fields.
     pub layout: Layout,
+}
+
+/// The [`MarkKind`] that a module of `wire` describes.
+macro_rules! kind_of {
+    ($part:ident) => {{
+        use wire::$part::mark::{self, MarkFileHeader};
+        MarkKind {
+            schema_id: MarkFileHeader::SCHEMA_ID,
+            template_id: MarkFileHeader::TEMPLATE_ID,
+            layout: Layout {
+                version: mark::VERSION_OFFSET,
+                timestamp: mark::ACTIVITY_TIMESTAMP_OFFSET,
+                error_log: mark::ERROR_LOG_OFFSET,
+            },
+        }
+    }};
+}
+
+impl MarkKind {
+    /// The mark file of an archive.
+    pub const ARCHIVE: Self = kind_of!(archive);
+    /// The mark file of a consensus module, a backup or a service.
+    pub const CLUSTER: Self = kind_of!(cluster);
 }
 
 /// The files by which a process owns a directory.
@@ -229,6 +252,26 @@ pub struct OwnMark {
 }
 
 impl OwnMark {
+    /// Encodes a header with its version, and [replaces](Self::replace) the mark file. Returns
+    /// `None`, and changes nothing, if the header is too long.
+    ///
+    /// # Errors
+    /// The files cannot be changed.
+    pub fn create<'a>(
+        files: &dyn Files,
+        path: &Path,
+        (kind, header): (&MarkKind, &impl Message<'a>),
+        error_log_length: i32,
+        now: Now,
+    ) -> io::Result<Option<Self>> {
+        let mut bytes = vec![0; kind.layout.error_log];
+        let Ok(length) = header.encode(&mut bytes) else { return Ok(None) };
+        let version = bytes[kind.layout.version..].first_chunk_mut().map(std::mem::take);
+        let content = (&bytes[..length], version.map_or(0, i32::from_le_bytes));
+        let error_log_length = usize::try_from(error_log_length).unwrap_or(0);
+        Self::replace(files, path, content, kind.layout, error_log_length, now).map(Some)
+    }
+
     /// Creates the mark file, and removes an earlier one, which must have been taken over.
     ///
     /// The version in `header` must be 0, because `version` is written last. If this process

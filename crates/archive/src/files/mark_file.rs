@@ -14,7 +14,6 @@ use memory::buffer::AtomicBuffer;
 use memory::mark_file::TakeOverError;
 use runtime::directory_owner::{self, EarlierMark, MarkKind, OwnMark};
 use runtime::files::{Files, Mapping};
-use runtime::mark_file::Layout;
 use wire::archive::STORAGE_VERSION;
 use wire::archive::mark::{
     ACTIVITY_TIMESTAMP_OFFSET, ARCHIVE_ID_OFFSET, ERROR_LOG_OFFSET, LINK_FILE_NAME, MARK_FILE_NAME,
@@ -29,15 +28,7 @@ use crate::config::Config;
 /// How often the activity time is renewed.
 pub const HEARTBEAT_INTERVAL: Nanos = directory_owner::HEARTBEAT_INTERVAL;
 
-pub(crate) const KIND: MarkKind = MarkKind {
-    schema_id: MarkFileHeader::SCHEMA_ID,
-    template_id: MarkFileHeader::TEMPLATE_ID,
-    layout: Layout {
-        version: VERSION_OFFSET,
-        timestamp: ACTIVITY_TIMESTAMP_OFFSET,
-        error_log: ERROR_LOG_OFFSET,
-    },
-};
+pub(crate) const KIND: MarkKind = MarkKind::ARCHIVE;
 
 /// Why a mark file cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -96,12 +87,8 @@ impl MarkFile {
         if let Some(old) = EarlierMark::read(files, &path, &KIND)? {
             take_over(files, &old, directory, is_owner_dead, now)?;
         }
-        let error_length = usize::try_from(header.error_buffer_length).unwrap_or(0);
-        let mut bytes = vec![0; ERROR_LOG_OFFSET];
-        let without_version = MarkFileHeader { version: 0, ..*header };
-        let written = without_version.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
-        let content = (&bytes[..written], header.version);
-        Ok(Self(OwnMark::replace(files, &path, content, KIND.layout, error_length, now)?))
+        let mark = OwnMark::create(files, &path, (&KIND, header), header.error_buffer_length, now)?;
+        mark.map(Self).ok_or(MarkFileError::TooLong)
     }
 
     /// Renews the activity time if a second has passed. Returns when to call this again.

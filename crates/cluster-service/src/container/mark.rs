@@ -18,12 +18,11 @@ use std::path::{Path, PathBuf};
 use memory::mark_file::TakeOverError;
 use runtime::directory_owner::{DirectoryOwner, EarlierMark, MarkKind, OwnMark, OwnerFiles};
 use runtime::files::{FileLock, Files};
-use runtime::mark_file::Layout;
 use runtime::{Nanos, Now, Ports};
 use wire::bytes::Padding;
 use wire::cluster::mark::{
-    ACTIVITY_TIMESTAMP_OFFSET, ComponentType, ERROR_LOG_OFFSET, MARK_FILE_VERSION,
-    MEMBER_ID_OFFSET, MarkFileHeader, SNAPSHOT_POSITION_OFFSET, VERSION_OFFSET,
+    ComponentType, ERROR_LOG_OFFSET, MARK_FILE_VERSION, MEMBER_ID_OFFSET, MarkFileHeader,
+    SNAPSHOT_POSITION_OFFSET,
 };
 use wire::message::Message;
 use wire::position::Position;
@@ -31,16 +30,8 @@ use wire::position::Position;
 use crate::container::config::Config;
 
 /// Length of a memory page in bytes. The error log has at least this length.
-const PAGE_LENGTH: usize = 4096;
-const MARK_KIND: MarkKind = MarkKind {
-    schema_id: MarkFileHeader::SCHEMA_ID,
-    template_id: MarkFileHeader::TEMPLATE_ID,
-    layout: Layout {
-        version: VERSION_OFFSET,
-        timestamp: ACTIVITY_TIMESTAMP_OFFSET,
-        error_log: ERROR_LOG_OFFSET,
-    },
-};
+const PAGE_LENGTH: i32 = 4096;
+const MARK_KIND: MarkKind = MarkKind::CLUSTER;
 
 /// Why a container cannot use the cluster's directory.
 #[derive(Debug, thiserror::Error)]
@@ -195,11 +186,11 @@ fn create_mark_file(
 ) -> Result<OwnMark, MarkFileError> {
     let io_error = |source| MarkFileError::Io { path: path.to_path_buf(), source };
     let (aeron_directory, name) = (aeron_directory.to_string_lossy(), config.display_name());
-    let error_length = usize::try_from(config.error_buffer_length).unwrap_or(0).max(PAGE_LENGTH);
+    let error_length = config.error_buffer_length.max(PAGE_LENGTH);
     // The container sets `member_id` later. The other fields that are -1 or empty here have a value
-    // only in the mark file of the consensus module. `OwnMark::replace` writes the version last.
+    // only in the mark file of the consensus module.
     let header = MarkFileHeader {
-        version: 0,
+        version: MARK_FILE_VERSION.0,
         component_type: ComponentType::Container,
         activity_timestamp: now.epoch_millis(),
         start_timestamp: now.epoch_millis(),
@@ -212,7 +203,7 @@ fn create_mark_file(
         member_id: -1,
         service_id: config.service_id,
         header_length: ERROR_LOG_OFFSET as i32,
-        error_buffer_length: i32::try_from(error_length).unwrap_or(i32::MAX),
+        error_buffer_length: error_length,
         cluster_id: config.cluster_id,
         reserved: Padding,
         aeron_directory: aeron_directory.as_bytes(),
@@ -222,9 +213,6 @@ fn create_mark_file(
         authenticator: &[],
         services_cluster_dir: &[],
     };
-    let mut bytes = vec![0; ERROR_LOG_OFFSET];
-    let written = header.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
-    let content = (&bytes[..written], MARK_FILE_VERSION.0);
-    OwnMark::replace(&*ports.files, path, content, MARK_KIND.layout, error_length, now)
-        .map_err(io_error)
+    let mark = OwnMark::create(&*ports.files, path, (&MARK_KIND, &header), error_length, now);
+    mark.map_err(io_error)?.ok_or(MarkFileError::TooLong)
 }

@@ -13,12 +13,10 @@ use memory::buffer::AtomicBuffer;
 use memory::mark_file::TakeOverError;
 use runtime::directory_owner::{self, EarlierMark, MarkKind, OwnMark};
 use runtime::files::Files;
-use runtime::mark_file::Layout;
 use runtime::{Nanos, Now};
 use wire::bytes::{Padding, SemanticVersion};
 use wire::cluster::mark::{
-    ACTIVITY_TIMESTAMP_OFFSET, ComponentType, ERROR_LOG_OFFSET, MARK_FILE_NAME, MARK_FILE_VERSION,
-    MarkFileHeader, VERSION_OFFSET,
+    ComponentType, ERROR_LOG_OFFSET, MARK_FILE_NAME, MARK_FILE_VERSION, MarkFileHeader,
 };
 use wire::message::Message;
 
@@ -30,15 +28,7 @@ pub const HEARTBEAT_INTERVAL: Nanos = directory_owner::HEARTBEAT_INTERVAL;
 pub const LINK_FILE_NAME: &str = "cluster-mark.lnk";
 
 /// How to recognize the mark file of a module, and where its fields are.
-pub(crate) const KIND: MarkKind = MarkKind {
-    schema_id: MarkFileHeader::SCHEMA_ID,
-    template_id: MarkFileHeader::TEMPLATE_ID,
-    layout: Layout {
-        version: VERSION_OFFSET,
-        timestamp: ACTIVITY_TIMESTAMP_OFFSET,
-        error_log: ERROR_LOG_OFFSET,
-    },
-};
+pub(crate) const KIND: MarkKind = MarkKind::CLUSTER;
 
 /// Why a mark file cannot be created or taken over.
 #[derive(Debug, thiserror::Error)]
@@ -107,13 +97,9 @@ impl MarkFile {
         now: Now,
     ) -> Result<Self, MarkFileError> {
         let path = directory.join(MARK_FILE_NAME);
-        let error_length = usize::try_from(header.error_buffer_length).unwrap_or(0);
-        let candidate_term_id = earlier_candidate_term;
-        let without_version = MarkFileHeader { version: 0, candidate_term_id, ..*header };
-        let mut bytes = vec![0; ERROR_LOG_OFFSET];
-        let written = without_version.encode(&mut bytes).map_err(|_| MarkFileError::TooLong)?;
-        let content = (&bytes[..written], header.version);
-        Ok(Self(OwnMark::replace(files, &path, content, KIND.layout, error_length, now)?))
+        let header = &MarkFileHeader { candidate_term_id: earlier_candidate_term, ..*header };
+        let mark = OwnMark::create(files, &path, (&KIND, header), header.error_buffer_length, now)?;
+        mark.map(Self).ok_or(MarkFileError::TooLong)
     }
 
     /// Renews the heartbeat once a second. Returns the time of the next call.
