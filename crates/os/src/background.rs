@@ -241,8 +241,9 @@ fn create_zeroed(files: &dyn Files, path: &Path, length: u64, sync: bool) -> io:
         write_zeros(file.as_ref(), length)
             .and_then(|()| file.sync(SyncKind::All))
             .and_then(|()| path.parent().map_or(Ok(()), |parent| files.sync_directory(parent)))
-    } else if has_ample_space(files, path, length) {
-        // Recording into reserved blocks takes 10% less time than recording into a sparse file.
+    } else if has_ample_space(files, path, length) && files.memory_capacity(path).is_none() {
+        // Recording into reserved blocks takes 10% less time than recording into a sparse file. But
+        // on tmpfs, the pages of a whole segment would keep a core busy for milliseconds.
         file.reserve(length)
     } else {
         file.set_length(length)

@@ -327,15 +327,6 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn reserve(&self, length: u64) -> io::Result<()> {
-        // A long file on tmpfs only gets its length. Allocating the pages of a whole segment at
-        // once would keep a core busy for milliseconds. But mark files are read through mappings,
-        // and on a full tmpfs a load from a hole ends the process with SIGBUS.
-        const ALLOCATED_LENGTH_MAX: u64 = 2 << 20;
-        if length > ALLOCATED_LENGTH_MAX
-            && file_system::type_of(&self.0).is_ok_and(|kind| kind == file_system::TMPFS)
-        {
-            return self.0.set_len(length);
-        }
         let before = self.length()?;
         if fallocate(&self.0, length).is_err() {
             // Frees any blocks that `fallocate` reserved before it failed. The error of `fallocate`
@@ -423,9 +414,9 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_reserved_file_of_the_length_of_a_mark_file_has_no_holes_on_tmpfs() {
+    fn a_reserved_file_has_no_holes_on_tmpfs() {
         let path = Path::new("/dev/shm").join(format!("coracle-reserved-{}", std::process::id()));
-        let length = (1 << 20) + 8_192;
+        let length = (4 << 20) + 8_192;
         OsFiles.create(&path).unwrap().reserve(length).unwrap();
         let allocated = path.metadata().unwrap().blocks() * 512;
         fs::remove_file(&path).unwrap();
