@@ -7,15 +7,15 @@
 //! Files below `/dev/shm` represent shared memory. Their space and faults are separate from those
 //! of the disk, and a power cut removes them.
 
+mod open_file;
+
 use std::collections::BTreeMap;
-use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::{io, iter};
 
-use runtime::EpochNanos;
-use runtime::files::{Backing, Entry, File, FileLock, Files, Mapping, SyncKind};
+use runtime::files::{Entry, File, FileLock, Files, Mapping};
 use runtime::random::Rng;
 
 use crate::crash::Image;
@@ -24,6 +24,7 @@ use crate::inode::Inode;
 use crate::journal::{Event, Journal};
 use crate::lock;
 use crate::world::ProcessId;
+use open_file::{SimBacking, SimFile};
 
 /// What a path refers to.
 #[derive(Clone)]
@@ -251,13 +252,22 @@ impl Store {
         let mut durable = lock(&self.durable);
         let is_inside = |path: &Path| path.parent() == Some(directory);
         let is_removed = |path: &Path| is_inside(path) && !paths.contains_key(path);
-        // The content of a removed directory is lost with it.
-        durable.retain(|path, _| !path.ancestors().any(is_removed));
-        let below = paths.range(directory.to_owned()..);
-        let below = below.take_while(|(path, _)| path.starts_with(directory));
-        for (path, node) in below.filter(|(path, _)| is_inside(path)) {
-            durable.insert(path.clone(), node.clone());
+        // Most entries are unchanged. One walk through both tables finds them without a search.
+        let (mut removed, mut changed) = (Vec::new(), Vec::new());
+        let mut old = below(&durable, directory).peekable();
+        for (path, node) in below(&paths, directory) {
+            removed.extend(iter::from_fn(|| old.next_if(|it| it.0 < path)).map(|it| it.0.clone()));
+            let is_kept = old.next_if(|it| it.0 == path).is_some_and(|it| it.1.is_same(node));
+            if !is_kept && is_inside(path) {
+                changed.push((path.clone(), node.clone()));
+            }
         }
+        removed.extend(old.map(|it| it.0.clone()));
+        // The content of a removed directory is lost with it.
+        for path in removed.iter().filter(|path| path.ancestors().any(is_removed)) {
+            durable.remove(path);
+        }
+        durable.extend(changed);
         // The journal also gets syncs of directories above its root, because one of these
         // directories contains the entry of the root.
         let path = directory.to_owned();
@@ -292,17 +302,25 @@ impl Store {
     }
 }
 
+/// A directory and all that lies below it.
+fn below<'a>(
+    paths: &'a PathTable,
+    directory: &'a Path,
+) -> impl Iterator<Item = (&'a PathBuf, &'a Node)> {
+    paths.range(directory.to_owned()..).take_while(move |(path, _)| path.starts_with(directory))
+}
+
 /// Returns an error if the parent of `path` is not an existing directory. The root directory always
 /// exists.
 fn check_parent(paths: &PathTable, path: &Path) -> io::Result<()> {
-    match path.parent() {
-        None => Err(io::ErrorKind::InvalidInput.into()),
-        Some(parent) if parent.parent().is_none() => Ok(()),
-        Some(parent) => match paths.get(parent) {
-            Some(Node::Directory) => Ok(()),
-            Some(Node::File(_)) => Err(io::ErrorKind::NotADirectory.into()),
-            None => Err(io::ErrorKind::NotFound.into()),
-        },
+    check_directory(paths, path.parent().ok_or(io::ErrorKind::InvalidInput)?)
+}
+
+fn check_directory(paths: &PathTable, path: &Path) -> io::Result<()> {
+    match paths.get(path) {
+        Some(Node::File(_)) => Err(io::ErrorKind::NotADirectory.into()),
+        None if path.parent().is_some() => Err(io::ErrorKind::NotFound.into()),
+        _ => Ok(()),
     }
 }
 
@@ -406,15 +424,8 @@ impl Files for SimFiles {
 
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
         let paths = lock(&self.store.paths);
-        match paths.get(directory) {
-            Some(Node::Directory) => {}
-            Some(Node::File(_)) => return Err(io::ErrorKind::NotADirectory.into()),
-            None if directory.parent().is_none() => {}
-            None => return Err(io::ErrorKind::NotFound.into()),
-        }
-        let below = paths.range(directory.to_owned()..);
-        Ok(below
-            .take_while(|(path, _)| path.starts_with(directory))
+        check_directory(&paths, directory)?;
+        Ok(below(&paths, directory)
             .filter(|(path, _)| path.parent() == Some(directory))
             .filter_map(|(path, node)| entry_of(path, node))
             .collect())
@@ -469,8 +480,7 @@ impl Files for SimFiles {
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
         self.check_alive()?;
-        // Fails if there is no such directory.
-        self.list(path)?;
+        check_directory(&lock(&self.store.paths), path)?;
         if self.store.faults_of(path).on_sync()? {
             self.store.sync_directory(path);
         }
@@ -512,66 +522,6 @@ fn entry_of(path: &Path, node: &Node) -> Option<Entry> {
         Node::Directory => Entry { name, is_directory: true, length: 0 },
         Node::File(inode) => Entry { name, is_directory: false, length: inode.length() },
     })
-}
-
-struct SimFile {
-    inode: Arc<Inode>,
-    alive: Arc<AtomicBool>,
-    is_observer: bool,
-}
-
-impl File for SimFile {
-    fn read_at(&self, target: &mut [u8], offset: u64) -> io::Result<usize> {
-        if self.is_observer {
-            return Ok(self.inode.read_without_faults(target, offset));
-        }
-        self.inode.read_at(target, offset)
-    }
-
-    fn write_at(&self, source: &[u8], offset: u64) -> io::Result<usize> {
-        check_alive(&self.alive)?;
-        self.inode.write_at(source, offset)
-    }
-
-    fn set_length(&self, length: u64) -> io::Result<()> {
-        check_alive(&self.alive)?;
-        self.inode.set_length(length)
-    }
-
-    fn length(&self) -> io::Result<u64> {
-        Ok(self.inode.length())
-    }
-
-    fn modified(&self) -> io::Result<EpochNanos> {
-        Ok(self.inode.modified())
-    }
-
-    fn uncache(&self, range: Range<u64>) {
-        if check_alive(&self.alive).is_ok() {
-            self.inode.drop_pages(range);
-        }
-    }
-
-    fn sync(&self, _sync: SyncKind) -> io::Result<()> {
-        check_alive(&self.alive)?;
-        self.inode.sync()
-    }
-}
-
-struct SimBacking(Arc<Inode>);
-
-impl Backing for SimBacking {
-    fn sync(&self, range: Range<usize>) -> io::Result<()> {
-        self.0.sync_range(range)
-    }
-
-    fn reserve(&self, range: Range<u64>) -> io::Result<()> {
-        self.0.reserve_pages(range)
-    }
-
-    fn release(&self, range: Range<u64>) -> io::Result<()> {
-        self.0.release_pages(range)
-    }
 }
 
 struct SimLock {

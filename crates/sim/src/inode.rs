@@ -150,7 +150,7 @@ impl Inode {
         let buffer = AtomicBuffer::new(Arc::clone(&region));
         // A new region has only zeros, so chunks of zeros are not copied.
         for (index, chunk) in bytes.chunks(BLOCK_LENGTH as usize).enumerate() {
-            if chunk.iter().any(|&byte| byte != 0) {
+            if *chunk != [0; BLOCK_LENGTH as usize][..chunk.len()] {
                 buffer.copy_in(index * BLOCK_LENGTH as usize, chunk);
             }
         }
