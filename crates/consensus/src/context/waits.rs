@@ -322,24 +322,34 @@ pub(crate) fn is_due(last: Option<Nanos>, interval: Nanos, now: Nanos) -> bool {
     last.is_none_or(|last| last + interval <= now)
 }
 
+/// The outages in milliseconds that a leader's disk or link, ingress and service cause.
+fn outages(waits: &Waits) -> [i64; 3] {
+    let ms = |wait| waits.length(wait).as_millis();
+    // The report that the leader gave way, the canvass, a nomination, a ballot and the join.
+    let election = ms(Wait::ReportInterval)
+        + ms(Wait::LeaderInCanvass)
+        + 2 * ms(Wait::Ballot)
+        + 2 * ms(Wait::HeartbeatInterval);
+    let stall = ms(Wait::Stall).max(ms(Wait::Replication { futile_terms: 0 }));
+    // A lag just below the limit, and then half of the limit.
+    let service = ms(Wait::ServiceStall) * 3 / 2;
+    // The first redirect counts after a quarter of the limit.
+    [stall, ms(Wait::Stall) * 5 / 4, service].map(|wait| wait + election)
+}
+
+impl Timeouts {
+    /// For tests: the members' part of each kind of outage on a quiet machine, in milliseconds. The
+    /// kinds are a leader's disk or link, its ingress, and its service.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outages(self) -> [i64; 3] {
+        outages(&Waits::new(self, 1))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// The outages in milliseconds that a leader's disk or link, ingress and service cause.
-    fn outages(waits: &Waits) -> [i64; 3] {
-        let ms = |wait| waits.length(wait).as_millis();
-        // The report that the leader gave way, the canvass, a nomination, a ballot and the join.
-        let election = ms(Wait::ReportInterval)
-            + ms(Wait::LeaderInCanvass)
-            + 2 * ms(Wait::Ballot)
-            + 2 * ms(Wait::HeartbeatInterval);
-        let stall = ms(Wait::Stall).max(ms(Wait::Replication { futile_terms: 0 }));
-        // A lag just below the limit, and then half of the limit.
-        let service = ms(Wait::ServiceStall) * 3 / 2;
-        // The first redirect counts after a quarter of the limit.
-        [stall, ms(Wait::Stall) * 5 / 4, service].map(|wait| wait + election)
-    }
 
     #[test]
     fn the_waits_of_an_outage_add_up_to_less_than_its_bound() {

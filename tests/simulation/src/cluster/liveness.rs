@@ -248,3 +248,22 @@ impl SimulationRun {
         text
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster_client::{ASK_INTERVAL, INGRESS_PATIENCE_MAX};
+
+    use super::*;
+
+    #[test]
+    fn the_waits_of_members_and_clients_add_up_to_less_than_the_bounds() {
+        let [link, ingress, service] =
+            consensus::Timeouts::fast().outages().map(Nanos::from_millis);
+        // The client may ask two sick members before it finds the new leader.
+        let search = ASK_INTERVAL + ASK_INTERVAL;
+        assert!(link + search <= WAIT_MAX, "{link:?}");
+        // Members learn of failed ingress only when a client asks them.
+        assert!(INGRESS_PATIENCE_MAX + ingress + search <= WAIT_MAX, "{ingress:?}");
+        assert!(service + search <= PATIENT_WAIT_MAX, "{service:?}");
+    }
+}
