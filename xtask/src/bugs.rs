@@ -126,6 +126,9 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
             command
                 .args([bug.test.name(), "--until-failure", "--count", &count])
                 .args(&bug.options);
+            if let (SimulationTest::Cluster, Some(id)) = (bug.test, &bug.invariant) {
+                command.args(["--only", id]);
+            }
             command
         }
         SimulationTest::Core | SimulationTest::CorruptLogs | SimulationTest::Disks => {
@@ -144,6 +147,14 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
         return Ok(TestResult { failure: None });
     }
     let failure = find_failure(&text, bug.test.first_seed());
+    // The other tests cannot leave out checks, so their first failure has to be the right one.
+    let required = bug.invariant.as_ref().filter(|_| bug.test != SimulationTest::Cluster);
+    // A sweep without a failing seed also fails if its options leave out a kind of fault.
+    if required.is_some_and(|id| !text.contains(&format!("{id}:")))
+        || text.contains("seeds, 0 failed")
+    {
+        return Ok(TestResult { failure: None });
+    }
     let last_line = || text.lines().last().unwrap_or_default().to_string();
     failure.map_or_else(
         || Err(BugsError::NoSeed { bug: bug.name.clone(), text: last_line() }),
@@ -193,6 +204,8 @@ fn inject() -> Result<(PathBuf, Vec<Bug>), BugsError> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -215,6 +228,15 @@ mod tests {
         let bugs = list::load(&root().join("xtask/bugs.toml")).unwrap();
         assert!(bugs.len() >= 24, "{} bugs", bugs.len());
         copy::changed_files(&root(), &bugs).unwrap();
+    }
+
+    #[test]
+    fn each_invariant_has_a_known_bug() {
+        let bugs = list::load(&root().join("xtask/bugs.toml")).unwrap();
+        let page = std::fs::read_to_string(root().join("docs/internals/invariants.md")).unwrap();
+        let rows = page.lines().filter(|line| line.starts_with("| I-"));
+        let listed: BTreeSet<_> = rows.filter_map(|row| row.split_whitespace().nth(1)).collect();
+        assert_eq!(listed, bugs.iter().filter_map(|bug| bug.invariant.as_deref()).collect());
     }
 
     #[test]

@@ -106,6 +106,23 @@ pub fn before_sealing(datagrams: &[&[u8]]) {
     let _ = datagrams;
 }
 
+/// Whether a simulation lets one of these two members stand for an earlier program, which does not
+/// know this message. Always false without the feature `points`.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn is_message_unknown(members: [i32; 2], template_id: u16) -> bool {
+    #[cfg(feature = "points")]
+    return armed::UNKNOWN_MESSAGES.with_borrow(|unknown| {
+        unknown.iter().any(|(member, id)| *id == template_id && members.contains(member))
+    });
+    #[cfg(not(feature = "points"))]
+    {
+        let _ = (members, template_id);
+        false
+    }
+}
+
 /// The earlier name of [`should_inject`].
 #[deprecated(note = "use `should_inject`")]
 #[doc(hidden)]
@@ -116,7 +133,7 @@ pub fn strikes(point: Point) -> bool {
 }
 
 #[cfg(feature = "points")]
-pub use armed::{arm, disarm, inject_bug, set_tap};
+pub use armed::{arm, disarm, inject_bug, set_tap, set_unknown_messages};
 
 #[cfg(feature = "points")]
 mod armed {
@@ -173,7 +190,15 @@ mod armed {
         TAP.set(Some(Box::new(tap)));
     }
 
+    /// Takes pairs of a member id and a template id.
+    #[doc(hidden)]
+    pub fn set_unknown_messages(unknown: Vec<(i32, u16)>) {
+        UNKNOWN_MESSAGES.set(unknown);
+    }
+
     thread_local! {
+        pub(super) static UNKNOWN_MESSAGES: RefCell<Vec<(i32, u16)>> =
+            const { RefCell::new(Vec::new()) };
         pub(super) static TAP: RefCell<Option<Tap>> = const { RefCell::new(None) };
         static ARMED: RefCell<Vec<ArmedPoint>> = const { RefCell::new(Vec::new()) };
         pub(super) static BUG: Cell<Option<&'static str>> = const { Cell::new(None) };
@@ -194,6 +219,7 @@ mod armed {
     /// Disables faults on this thread. Returns how many faults each point injected.
     pub fn disarm() -> Vec<(Point, u64)> {
         BUG.set(None);
+        UNKNOWN_MESSAGES.take();
         let armed = ARMED.take();
         Point::ALL.into_iter().zip(armed.into_iter().map(|point| point.fault_count)).collect()
     }

@@ -42,6 +42,7 @@ mod connections;
 mod contents;
 mod damage;
 mod disk_faults;
+mod earlier_members;
 mod encryption;
 mod fault_kind;
 mod faults;
@@ -143,6 +144,13 @@ pub struct Failure {
     pub history: Vec<String>,
 }
 
+/// Whether the description of a failure names this invariant, such as `I-9`. An overflow, which
+/// the build turns into a panic, counts as I-13.
+#[must_use]
+pub fn names_invariant(description: &str, id: &str) -> bool {
+    description.contains(&format!("{id}:")) || id == "I-13" && description.contains("with overflow")
+}
+
 /// Result of a run without a failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
@@ -212,8 +220,12 @@ pub fn run(seed: u64, bug: InjectedBug) -> Result<Outcome, Failure> {
 pub fn run_scenario(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Failure> {
     let mut simulation = SimulationRun::new(scenario, bug)?;
     simulation.inject_faults()?;
+    let has_lasting_faults = !scenario.lasting_events.is_empty() && !scenario.plan.is_hostile;
+    if has_lasting_faults {
+        simulation.upgrade_all();
+    }
     simulation.heal(RECOVERY_TIME_MAX)?;
-    if !scenario.lasting_events.is_empty() && !scenario.plan.is_hostile {
+    if has_lasting_faults {
         simulation.inject_lasting_faults()?;
     }
     simulation.finish(RUN_LENGTH_MIN)

@@ -14,6 +14,8 @@ pub(super) struct Bug {
     pub(super) test: SimulationTest,
     /// Number of seeds, or of disk images, within which the test must find the bug.
     pub(super) seeds: u64,
+    /// The id of the invariant whose check must find the bug; `None` if any check may.
+    pub(super) invariant: Option<String>,
     /// Further options of the program `simulate`.
     pub(super) options: Vec<String>,
     /// Empty if the option `--inject` switches the bug on.
@@ -108,7 +110,8 @@ fn parse_bug(table: &toml::Table) -> Result<Bug, BugsError> {
     let is_injected = options.iter().any(|option| option == "--inject");
     let edits = if is_injected { Vec::new() } else { tables_of(table, "edit")? };
     let edits = edits.into_iter().map(edit).collect::<Result<_, _>>()?;
-    Ok(Bug { name, description: text_of(table, "what")?, test, seeds, options, edits })
+    let (description, invariant) = (text_of(table, "what")?, text_of(table, "invariant").ok());
+    Ok(Bug { name, description, test, seeds, invariant, options, edits })
 }
 
 fn tables_of<'a>(table: &'a toml::Table, key: &str) -> Result<Vec<&'a toml::Table>, BugsError> {

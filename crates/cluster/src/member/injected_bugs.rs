@@ -6,7 +6,7 @@ use consensus::storage::{StorageRule, StorageRules};
 use consensus::{Consensus, ProgressRule};
 
 /// The name of each bug, and the rule that it switches off.
-const BUGS: [(&str, ProgressRule); 10] = [
+const BUGS: [(&str, ProgressRule); 11] = [
     ("leads-without-recording", ProgressRule::GiveWayForRecording),
     ("leads-without-replication", ProgressRule::GiveWayForReplication),
     ("leads-without-service", ProgressRule::GiveWayForService),
@@ -17,6 +17,7 @@ const BUGS: [(&str, ProgressRule); 10] = [
     ("veto-without-limit", ProgressRule::LimitVeto),
     ("gives-way-to-equals", ProgressRule::CompareWithOthers),
     ("waits-for-lost-leader", ProgressRule::EndBackoff),
+    ("keeps-member-out", ProgressRule::TransferForKeptOut),
 ];
 
 const STORAGE_BUGS: [(&str, StorageRule); 4] = [

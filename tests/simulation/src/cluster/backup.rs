@@ -43,6 +43,15 @@ pub(super) struct Backup {
 }
 
 impl SimulationRun {
+    /// Adds the host of the backup or standby, if the plan has one.
+    pub(super) fn add_backup(&mut self, rng: &mut Rng) {
+        if self.plan.backup.is_some() {
+            let start_at = Nanos::from_millis(rng.below(15_000).cast_signed());
+            let host = self.add_machine();
+            self.backup = Some(Backup { host, id: None, start_at, last_exit: None });
+        }
+    }
+
     /// Starts the backup if it is due, and restarts it if it has ended for a valid reason.
     pub(super) fn supervise_backup(&mut self) -> Result<(), Failure> {
         let Some(Backup { host, id, start_at, .. }) = self.backup else { return Ok(()) };

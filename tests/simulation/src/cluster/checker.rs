@@ -349,7 +349,7 @@ impl MemberChecker {
         }
         let mut votes = lock(&self.votes);
         oracle.violations.append(&mut votes.violations);
-        oracle.violations.is_empty()
+        oracle.first_violation().is_none()
     }
 
     /// Checks a member whose state has changed since the last check. `view` is the new state.

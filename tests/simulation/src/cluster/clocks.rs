@@ -108,6 +108,10 @@ impl SimulationRun {
         let mut members: Vec<_> = (0..self.plan.listed_member_count()).collect();
         members.sort_by_key(|&member| self.clock_offset(member));
         self.trust_clock_of(members[(members.len() - 1) / 2]);
+        // A leader uses its own time if its quorum needs an earlier member.
+        if !self.earlier_members.is_empty() {
+            members.into_iter().for_each(|member| self.trust_clock_of(member));
+        }
     }
 
     /// Lets the log follow the clock of this member, as when the member is a quorum alone.

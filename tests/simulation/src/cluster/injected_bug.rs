@@ -47,6 +47,8 @@ named! {
         GivesWayToEquals: "gives-way-to-equals",
         /// A follower waits for a lost leader as long as its failed joins have made it wait.
         WaitsForLostLeader: "waits-for-lost-leader",
+        /// A leader stays although it keeps an able member out.
+        KeepsMemberOut: "keeps-member-out",
         /// A leader stays although it hears no quorum.
         LeadsWithoutQuorum: "leads-without-quorum",
         /// All commands of a driver wait for a name lookup that does not return.

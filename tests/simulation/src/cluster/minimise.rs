@@ -172,6 +172,7 @@ impl Search {
         self.try_change(|it| it.plan.has_state_hashes = false);
         self.try_change(|it| it.plan.has_shop = false);
         self.try_change(|it| it.plan.backup = None);
+        self.try_change(|it| it.plan.earlier.count = 0);
         self.try_change(|it| it.plan.tears_blocks = false);
         self.try_change(|it| it.plan.checksums = false);
         self.try_change(|it| it.plan.snapshot_interval_ms = 0);

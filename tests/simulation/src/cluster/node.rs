@@ -399,6 +399,7 @@ fn config_for(
     // `guards` is the former name of the option `wal`.
     storage.guards = plan.has_wal();
     let module = &mut config.cluster;
+    module.member.error_buffer_length = 64 << 10;
     module.member.guards = plan.has_wal();
     module.member.joins_from_snapshot = plan.joins;
     module.joins_without_older_terms = plan.joins_without_older_terms;

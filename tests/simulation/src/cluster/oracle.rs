@@ -139,6 +139,8 @@ pub(super) struct Oracle {
     pub(super) has_state_hashes: bool,
     /// Whether it has none before its first answer.
     pub(super) has_old_format: bool,
+    /// See [`Scenario::only_invariant`](super::Scenario::only_invariant).
+    pub(super) only_invariant: Option<String>,
     /// The index of a standby's service in `members`.
     pub(super) standby: Option<usize>,
     /// The executed client messages, by the number of their event.
@@ -197,6 +199,7 @@ impl Oracle {
             sales: None,
             has_state_hashes: false,
             has_old_format: false,
+            only_invariant: None,
             standby: None,
             executed_messages: BTreeMap::new(),
             fired_timers: BTreeSet::new(),
@@ -223,6 +226,13 @@ impl Oracle {
     /// Records a violation. The run then fails, unless it is hostile.
     pub(super) fn fail(&mut self, violation: String) {
         self.violations.push(violation);
+    }
+
+    pub(super) fn first_violation(&mut self) -> Option<&String> {
+        if let Some(id) = &self.only_invariant {
+            self.violations.retain(|violation| super::names_invariant(violation, id));
+        }
+        self.violations.first()
     }
 
     /// Adds a line to the history, with the time in milliseconds.

@@ -12,6 +12,7 @@ use runtime::point::Point;
 use runtime::random::Rng;
 
 use super::backup::BackupKind;
+use super::earlier_members::EarlierMembers;
 use super::encryption::Wire;
 pub(super) use super::fault_kind::FaultKind;
 use super::node::TERM_LENGTH;
@@ -72,6 +73,7 @@ pub struct Plan {
     /// Whether that service has no hash before its first answer. The cluster then has no
     /// fingerprints until an operator activates them, like one that an earlier Coracle has begun.
     pub(super) has_old_format: bool,
+    pub(super) earlier: EarlierMembers,
     /// Whether the nodes also run a typed service, after all others: see [`super::shop`].
     pub(super) has_shop: bool,
     pub(super) backup: Option<BackupKind>,
@@ -158,6 +160,7 @@ impl Plan {
             has_nat: false,
             has_state_hashes: false,
             has_old_format: false,
+            earlier: EarlierMembers::default(),
             has_shop: false,
             backup: None,
             client_hosts: 1 + draw_index(rng, 2),
@@ -199,7 +202,7 @@ impl Plan {
         self.has_nat = rng.chance(0.3);
         self.has_batches = rng.chance(0.5);
         self.wire = match rng.below(10) {
-            0..4 => Some(Wire::Keys),
+            0..2 => Some(Wire::Keys),
             4 => Some(Wire::Secret),
             // Damage could make random bytes pass for clear text, and the run would not repeat.
             5 if !self.is_hostile => Some(Wire::Mixed),

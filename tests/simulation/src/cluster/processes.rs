@@ -207,6 +207,7 @@ impl SimulationRun {
     /// # Errors
     /// Why the member refuses to start. It stays down.
     pub(super) fn try_start(&mut self, member: usize) -> Result<(), Refusal> {
+        self.choose_extensions(member);
         let host = self.members[member].host;
         let now = self.world.now(host);
         let plan = self.members[member].options.as_ref().unwrap_or(&self.plan);

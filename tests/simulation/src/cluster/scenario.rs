@@ -19,6 +19,7 @@ use runtime::point::Point;
 use runtime::random::Rng;
 
 use super::backup::BackupKind;
+use super::earlier_members::EarlierMembers;
 use super::encryption::Wire;
 use super::lasting_faults;
 use super::pace::Pace;
@@ -52,6 +53,8 @@ pub struct Scenario {
     /// Lasting faults, and the events that occur while they last. Their times count from the
     /// cluster's recovery from all other faults.
     pub(super) lasting_events: Vec<FaultEvent>,
+    /// The id of an invariant. The run goes on after violations of the others, where it can.
+    pub only_invariant: Option<String>,
 }
 
 /// A line that is not valid in a scenario.
@@ -100,6 +103,7 @@ impl Scenario {
         self.plan.has_shop = is_drawn || is_requested;
         if !self.plan.has_shop {
             self.plan.has_old_format = rng.chance(0.4);
+            self.plan.earlier = EarlierMembers::draw(&self.plan, requested, &mut rng);
             return;
         }
         // The main service must not have rules too, because a node has at most one typed service.
@@ -190,7 +194,14 @@ impl Scenario {
             events.push(FaultEvent { at, kind, number });
             at += 20 + rng.below(2 * pause);
         }
-        Self { seed, plan, fault_events: events, end: FAULTS_END_MS, lasting_events: Vec::new() }
+        Self {
+            seed,
+            plan,
+            fault_events: events,
+            end: FAULTS_END_MS,
+            lasting_events: Vec::new(),
+            only_invariant: None,
+        }
     }
 
     /// The settings of a seed, with an empty schedule. No failpoint fires, no member is killed
@@ -314,6 +325,10 @@ fn apply_feature(
             (plan.log_term_length, plan.term_length) =
                 (value.parse().ok()?, words.next()?.parse().ok()?);
         }
+        "earlier" => {
+            let (count, format) = (value.parse().ok()?, words.next()?.parse().ok()?);
+            plan.earlier = EarlierMembers { count, format };
+        }
         "machine-of" => {
             let (member, host) = (value.parse().ok()?, words.next()?.parse().ok()?);
             plan.machines.insert(member, host);
@@ -344,6 +359,9 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     ];
     switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;
     writeln!(f, "pace {}", plan.pace.name())?;
+    if let EarlierMembers { count: count @ 1.., format } = plan.earlier {
+        writeln!(f, "earlier {count} {format}")?;
+    }
     plan.wire.iter().try_for_each(|wire| writeln!(f, "wire {}", wire.name()))?;
     plan.backup.iter().try_for_each(|kind| writeln!(f, "copy {}", kind.name()))?;
     if let Some(threads) = plan.threads {
@@ -359,7 +377,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 impl fmt::Display for Scenario {
     /// Writes every setting and the schedule, so that the text is enough to repeat the run.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, plan, fault_events: events, end, lasting_events } = self;
+        let Self { seed, plan, fault_events: events, end, lasting_events, .. } = self;
         let sync = match plan.sync {
             SyncLevel::None => "none",
             SyncLevel::Data => "data",

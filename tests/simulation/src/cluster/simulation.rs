@@ -3,6 +3,7 @@
 //! A hostile run is one in which datagrams arrive with undetected bit flips. It skips most checks.
 //! Ids such as I-20 name the invariants in docs/internals/invariants.md.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use consensus::{Rules, Toggle};
@@ -64,6 +65,8 @@ pub(super) struct SimulationRun {
     pub(super) keys: Keys,
     pub(super) wire_check: Arc<Mutex<WireCheck>>,
     pub(super) members: Vec<Member>,
+    /// The members that still have an earlier program.
+    pub(super) earlier_members: BTreeSet<usize>,
     pub(super) clients: Vec<ClientSlot>,
     pub(super) backup: Option<Backup>,
     /// Made when an event first needs it.
@@ -110,6 +113,7 @@ fn new_oracle(scenario: &Scenario, plan: &Plan) -> Oracle {
     oracle.principal = (plan.wire == Some(Wire::Keys)).then_some(CLIENT);
     oracle.keyed = plan.has_idempotency_keys.then(Default::default);
     (oracle.keeps_few_keys, oracle.has_old_format) = (plan.keeps_few_keys, plan.has_old_format);
+    oracle.only_invariant.clone_from(&scenario.only_invariant);
     oracle.feed = plan.has_feed.then(Default::default);
     oracle.sales = plan.has_shop.then(|| Sales::new(oracle.members.len()));
     let has = |kind| scenario.fault_events.iter().any(|event| event.kind == kind);
@@ -176,6 +180,7 @@ impl SimulationRun {
             voter_rng: world.rng("voters"),
             keys: Keys::new(&plan, &mut world),
             wire_check: Arc::default(),
+            earlier_members: (0..plan.earlier.count.min(plan.members)).collect(),
             world,
             plan,
             oracle,
@@ -199,11 +204,7 @@ impl SimulationRun {
             resumes: false,
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
-        if simulation.plan.backup.is_some() {
-            let start_at = Nanos::from_millis(rng.below(15_000).cast_signed());
-            let host = simulation.add_machine();
-            simulation.backup = Some(Backup { host, id: None, start_at, last_exit: None });
-        }
+        simulation.add_backup(&mut rng);
         simulation.set_filter();
         simulation.start_client_drivers()?;
         Ok(simulation)
@@ -343,6 +344,7 @@ impl SimulationRun {
                 return Err(self.failure("I-21: an election after recovery".to_string()));
             }
             self.checker.check_final_logs();
+            self.check_format();
             lock(&self.oracle).check_end(clients);
             self.check()?;
             let reasons = self.describe_missing_recovery();
@@ -501,7 +503,7 @@ impl SimulationRun {
             return Ok(());
         }
         self.check_pages()?;
-        let violation = lock(&self.oracle).violations.first().cloned();
+        let violation = lock(&self.oracle).first_violation().cloned();
         let violation = violation.or_else(|| lock(&self.wire_check).violation.clone());
         violation.map_or(Ok(()), |violation| Err(self.failure(violation)))
     }

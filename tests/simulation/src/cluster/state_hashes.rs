@@ -49,7 +49,7 @@ impl SimulationRun {
     }
 
     /// Whether the leader's log has fingerprints.
-    fn is_activated(&self) -> bool {
+    pub(super) fn is_activated(&self) -> bool {
         let format = self.checker.leader().and_then(|it| self.read_counter(it, FORMAT.type_id));
         format == Some(wire::cluster::rules::FORMAT.into())
     }

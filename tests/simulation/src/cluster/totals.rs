@@ -88,6 +88,8 @@ totals! {
     encrypted_runs: "runs that require encryption",
     /// Switches of the rules, each time that a member has applied one.
     switches: "switches of rules applied",
+    /// Earlier members that got the present program.
+    upgrades: "upgrades of earlier members",
     /// Events of the feed that consumers have received.
     consumed: "events consumed",
     /// Requests that got the answer which their idempotency key had got before.

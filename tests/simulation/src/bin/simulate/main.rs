@@ -64,6 +64,9 @@ struct ClusterTest {
     /// bugs.
     #[arg(long, alias = "plant", value_name = "BUG", value_parser = parse_bug)]
     inject: Option<cluster::InjectedBug>,
+    /// Report only violations of this invariant, such as I-9.
+    #[arg(long, value_name = "INVARIANT")]
+    only: Option<String>,
     /// Schedule a user event (such as replace-disk) or a lasting fault (such as hung-sync) of this
     /// kind in every seed. May be repeated. docs/internals/faults.md lists the kinds.
     #[arg(long, value_name = "KIND", value_parser = parse_kind)]
@@ -114,6 +117,7 @@ impl Seeds {
             first: self.seed,
             count: self.count,
             stops_at_failure: self.until_failure,
+            only_invariant: None,
             options: format!("{test}{options}"),
         }
     }
@@ -200,7 +204,8 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
 
 impl ClusterTest {
     fn draw(&self, seed: u64) -> cluster::Scenario {
-        let scenario = cluster::Scenario::draw_with(seed, &self.with);
+        let mut scenario = cluster::Scenario::draw_with(seed, &self.with);
+        scenario.only_invariant.clone_from(&self.only);
         let scenario = if self.purges { scenario.with_purges() } else { scenario };
         let scenario = if self.feeds { scenario.with_feed() } else { scenario };
         if self.only_lasting { scenario.with_only_lasting_faults() } else { scenario }
@@ -213,7 +218,9 @@ impl ClusterTest {
         let purges = if self.purges { " --purges" } else { "" };
         let feeds = if self.feeds { " --feeds" } else { "" };
         let inject = self.inject.map_or_else(String::new, |it| format!(" --inject {}", it.name()));
-        self.seeds.sweep("cluster", &(inject + &with + only_lasting + purges + feeds))
+        let only = self.only.as_ref().map_or_else(String::new, |id| format!(" --only {id}"));
+        let options = inject + &only + &with + only_lasting + purges + feeds;
+        Sweep { only_invariant: self.only.clone(), ..self.seeds.sweep("cluster", &options) }
     }
 }
 

@@ -6,17 +6,25 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use coracle_simulation::cluster::names_invariant;
+
 /// A range of seeds.
 pub(crate) struct Sweep {
     pub(crate) first: u64,
     pub(crate) count: u64,
     /// Whether to skip the remaining seeds after a failure.
     pub(crate) stops_at_failure: bool,
+    /// A seed that ends with another failure than of this invariant neither passes nor fails.
+    pub(crate) only_invariant: Option<String>,
     /// Name and options of the test, as in the command line that repeats it.
     pub(crate) options: String,
 }
 
 impl Sweep {
+    fn counts(&self, failure: &str) -> bool {
+        self.only_invariant.as_ref().is_none_or(|id| names_invariant(failure, id))
+    }
+
     /// The command that runs only this seed.
     pub(crate) fn repeat_command(&self, seed: u64) -> String {
         format!("cargo xtask check simulate {} --seed {seed} --count 1", self.options)
@@ -104,6 +112,7 @@ fn run_seeds(
         let mut results = lock(results);
         match outcome {
             Ok(passed) => results.add(seed, passed),
+            Err(failure) if !sweep.counts(&failure) => {}
             Err(failure) => {
                 println!("{failure}\n  repeat: {}", sweep.repeat_command(seed));
                 results.failed_seeds.push(seed);
@@ -137,7 +146,8 @@ mod tests {
     #[test]
     fn every_seed_runs_once_and_failures_and_panics_are_counted() {
         let options = "transport".to_string();
-        let sweep = Sweep { first: 5, count: 10, stops_at_failure: false, options };
+        let sweep =
+            Sweep { first: 5, count: 10, stops_at_failure: false, only_invariant: None, options };
         let results = run(&sweep, |seed| match seed {
             6 => Err("seed 6: failed".to_string()),
             7 => panic!("failed"),
