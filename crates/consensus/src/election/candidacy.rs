@@ -282,6 +282,17 @@ impl Context {
         })
     }
 
+    /// Whether the next election can count on this member's directory. Until then, the loss of a
+    /// further directory may leave no majority of the earlier membership.
+    pub(crate) fn is_admitted(&self) -> bool {
+        let seat =
+            self.electorate.known.settled.as_ref().and_then(|it| it.incarnation_of(self.id()));
+        let term = self.log.terms.records().last();
+        self.out.is_consensus_persisted()
+            && (seat.is_some_and(|it| it.may_be(self.electorate.incarnation))
+                || term.is_some_and(|it| it.base < self.log.committed()))
+    }
+
     /// As the leader: whether a member with a new directory waits to take part, and an election
     /// with that member would succeed at once.
     pub(crate) fn can_admit_newcomer(&self) -> bool {

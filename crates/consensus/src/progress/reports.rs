@@ -205,7 +205,11 @@ impl Context {
 
     pub(super) fn own_condition(&self, election: &Election) -> MemberCondition {
         let is_incomplete = self.progress.observation.is_incomplete;
-        condition(self.progress.stall.0, is_in_service(election), is_incomplete)
+        condition(
+            self.progress.stall.0,
+            is_in_service(election) && self.is_admitted(),
+            is_incomplete,
+        )
     }
 
     pub(super) fn sound_count(&self, election: &Election) -> usize {

@@ -75,6 +75,7 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
         }
         let stall = status.stalls.iter().find(|it| it.is_own || it.cause == COMMIT_CAUSE);
         problem = stall.map(|stall| stall.text.clone()).or_else(|| why_not_in_service(consensus));
+        problem = problem.or_else(|| why_not_admitted(consensus, member_id?));
     }
     status.needs_restart = needs_restart;
     status.is_healthy = failure.is_none() && !needs_restart;
@@ -262,6 +263,13 @@ fn summarize(
         None => "",
     };
     Some(Summary { state, text: format!("{sound} of {total} members sound{clock}") })
+}
+
+/// A member with a new directory follows its leader a moment before that directory counts.
+fn why_not_admitted(consensus: &ConsensusStatus, member_id: i32) -> Option<String> {
+    let own = consensus.progress.as_ref()?.members.iter().find(|it| it.member_id == member_id)?;
+    (own.condition == Condition::Electing)
+        .then(|| "the member waits for the first commit of its leader".to_string())
 }
 
 /// Why a running member that is not stalled is not ready; `None` if it is ready.

@@ -195,14 +195,16 @@ impl Disk {
             || self.former.as_ref().is_some_and(|former| former.held(at, entry))
     }
 
+    fn is_in_membership(&self) -> bool {
+        let settled = self.known.as_ref().and_then(|known| known.settled.as_ref());
+        settled.is_some_and(|it| it.seats.iter().any(|seat| seat.incarnation == self.incarnation))
+    }
+
     /// Forgets the replaced disk once three conditions hold: the settled membership
     /// (docs/internals/safety.md) includes this disk, this disk has at least `committed`
     /// entries, and its newest term is not older than that of the replaced disk.
     pub fn forget_former(&mut self, committed: usize) {
-        let settled = self.known.as_ref().and_then(|known| known.settled.as_ref());
-        let is_in_membership = settled.is_some_and(|settled| {
-            settled.seats.iter().any(|seat| seat.incarnation == self.incarnation)
-        });
+        let is_in_membership = self.is_in_membership();
         let newest = |disk: &Self| disk.terms.iter().map(|record| record.term).max();
         let has_terms = self.former.as_ref().is_none_or(|former| newest(self) >= newest(former));
         if is_in_membership && has_terms && self.log.len() >= committed {
@@ -1022,7 +1024,13 @@ impl World {
             self.check.fail(format!("member {index} halted: {halt:?}"));
             return;
         }
-        let log = &self.nodes[index].disk.log;
+        let disk = &self.nodes[index].disk;
+        let is_sound =
+            || core.health().condition == wire::cluster::progress::MemberCondition::Sound;
+        if disk.former.is_some() && !disk.is_in_membership() && is_sound() {
+            self.check.fail(format!("I-57: member {index} is sound before its new disk counts"));
+        }
+        let log = &disk.log;
         if core.role() == consensus::Role::Leader {
             self.check.leads(index, core.leadership_term_id().0, log);
         }
