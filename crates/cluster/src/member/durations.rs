@@ -8,7 +8,7 @@ use super::Member;
 use super::counters::Gauge;
 
 /// Longest time for which a leader serves its clients before it accepts a further snapshot.
-const SNAPSHOT_PAUSE_MAX: Nanos = Nanos::from_secs(5);
+const SNAPSHOT_PAUSE_MAX: Nanos = Nanos::from_secs(20);
 
 pub(super) struct Durations {
     pub(super) stalls: StallTracker,
