@@ -410,7 +410,7 @@ impl Follower {
     /// ahead. This member's driver then ignores its heartbeats, and never asks for what was lost.
     fn is_stuck(&self, ctx: &Context) -> bool {
         let timeout = ctx.wait(Wait::StuckRecording);
-        ctx.is_behind_leader() && self.last_progress + timeout <= ctx.mono()
+        ctx.is_behind_leader() && self.last_progress + timeout <= ctx.mono() && !ctx.awaits_sync()
     }
 
     /// Whether damage has made this member's log longer than that of an idle leader, and the others

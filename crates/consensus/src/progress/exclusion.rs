@@ -57,6 +57,12 @@ impl Consensus {
 }
 
 impl Context {
+    /// Whether this leader transfers for members that it keeps out, and those would complete the
+    /// quorum of its successor. They cannot catch up before the transfer.
+    pub(crate) fn has_quorum_with_kept_out(&self) -> bool {
+        self.progress.exclusion.has_tried && self.could_followers_record()
+    }
+
     fn is_served(&self, report: &ProgressReport) -> bool {
         report.leader_member_id == self.id().0 && report.stall != StallCause::Reception
     }

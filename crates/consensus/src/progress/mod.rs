@@ -188,7 +188,7 @@ impl Consensus {
         let last = ctx.progress.observed_at.replace(now.mono).unwrap_or(now.mono);
         ctx.progress.observation = *observation;
         ctx.progress.span = (now.mono - last).min(span_max);
-        ctx.measure(&self.election);
+        ctx.measure(&self.election, last);
         ctx.progress.stall = ctx.find_stall();
         self.give_way_if_stalled();
         self.transfer_if_member_is_kept_out();

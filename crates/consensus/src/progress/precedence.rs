@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use wire::cluster::progress::{HAS_SERVED, Rank, StallCause};
+use wire::cluster::progress::{ABLE, HAS_SERVED, ProgressReport, Rank, StallCause};
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -134,9 +134,17 @@ impl Context {
                 || self.is_silent(member)
         };
         let Some(log) = candidate.reported_log else { return is_heard(candidate) };
+        // A member that hears no able one besides this member does not hear an able candidate.
+        let is_able = self.report_of(candidate.id).is_some_and(|it| has_flag(it, ABLE));
+        let is_deaf = |it: &ProgressReport| {
+            is_able
+                && it.member_id != candidate.id.0
+                && it.able_count <= i32::from(has_flag(it, ABLE))
+        };
         // A vote has to be durable.
         let may_vote = |member: &&Member| {
-            self.report_of(member.id).is_none_or(|it| it.stall != StallCause::Recording)
+            self.report_of(member.id)
+                .is_none_or(|it| it.stall != StallCause::Recording && !is_deaf(it))
                 && member.reported_log.map_or_else(|| is_heard(member), |it| it <= log)
         };
         let votes = self.peers().filter(may_vote).count() + usize::from(self.own_log() <= log);

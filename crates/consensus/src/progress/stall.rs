@@ -20,6 +20,9 @@ const REDIRECT_GAP_MAX: Nanos = Nanos::from_secs(15);
 /// The record of a snapshot may take this much longer than other writes.
 const SNAPSHOT_RECORD_MARGIN: Nanos = Nanos::from_secs(10);
 
+/// A follower keeps its subscription for this long while its disk does not record what has arrived.
+const SLOW_SYNCS_MAX: Nanos = Nanos::from_secs(20);
+
 /// One kind of work that may hold up this member.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
@@ -43,13 +46,14 @@ pub(super) struct Measures {
     storage_margin: Nanos,
     /// Writes block the thread that also runs this core. Each may be far too short for a stall,
     /// and yet they slow down everything else. This grows by half of the time in which the duty
-    /// cycles are slow while the member records, and shrinks by half of that in which they
-    /// are not slow.
+    /// cycles are slow while the member records or its entries wait for their commit, and shrinks
+    /// by half of that in which they are not slow.
     slow_writes: Nanos,
     /// The end of the recording at the last observation.
     last_recorded: Position,
-    /// The wall clock at the last observation, and whether the duty cycle before it was slow.
-    last_cycle: (EpochNanos, bool),
+    /// The wall clock at the last observation, and the monotonic time after the last slow duty
+    /// cycle.
+    last_cycle: (EpochNanos, Option<Nanos>),
     /// Up to where all services have executed the log.
     pub(super) service_position: Position,
     pub(super) service: Lag,
@@ -130,13 +134,13 @@ impl Measures {
 
 impl Context {
     /// Updates all measures.
-    pub(super) fn measure(&mut self, election: &Election) {
+    pub(super) fn measure(&mut self, election: &Election, last_observed: Nanos) {
         let span = self.progress.span;
         let measures = &self.progress.measures;
         let has_recorded_promptly = measures.last_recorded < self.log.recorded
             && measures.disk_wait().0 < self.wait(Wait::UsualLag).0 / 4;
-        let (length, is_slow_again) = self.measure_cycle(span);
-        self.measure_slow_writes(span, length);
+        let (length, is_slow_again) = self.measure_cycle(last_observed, span);
+        self.measure_slow_writes(election, span, length);
         self.measure_disk(election, span);
         // One pause is no fault of the services. But if slow writes make one cycle after the other
         // a pause, clients wait for the real time, above all during a snapshot.
@@ -174,25 +178,29 @@ impl Context {
         measures.storage_margin = if is_urgent { Nanos(0) } else { SNAPSHOT_RECORD_MARGIN };
     }
 
-    /// The real length of the last duty cycle, and whether both it and the one before were slow.
-    fn measure_cycle(&mut self, span: Nanos) -> (Nanos, bool) {
-        let (now, is_slow) = (self.now.epoch, span >= self.wait(Wait::SlowCycle));
+    /// The real length of the last duty cycle, and whether it was slow soon after another slow one.
+    /// A member that gets a core only now and then makes several quick ones in between.
+    fn measure_cycle(&mut self, began: Nanos, span: Nanos) -> (Nanos, bool) {
+        let (now, mono, slow) = (self.now.epoch, self.mono(), self.wait(Wait::SlowCycle));
         let length_max = span.0.max(self.wait(Wait::Stall).0 / 2);
-        let (last, was_slow) =
-            core::mem::replace(&mut self.progress.measures.last_cycle, (now, is_slow));
+        let ((last, slow_at), is_slow) = (self.progress.measures.last_cycle, span >= slow);
+        self.progress.measures.last_cycle = (now, is_slow.then_some(mono).or(slow_at));
+        let was_slow = slow_at.is_some_and(|at| began < at + slow);
         // The monotonic time of a node leaves out most of a long pause, and a write that blocks is
         // one. The limit keeps a single pause, or a step of the wall clock, from being a stall.
         (Nanos(now.0.saturating_sub(last.0).clamp(span.0, length_max)), is_slow && was_slow)
     }
 
-    fn measure_slow_writes(&mut self, span: Nanos, Nanos(length): Nanos) {
+    fn measure_slow_writes(&mut self, election: &Election, span: Nanos, Nanos(length): Nanos) {
+        let awaits_commit =
+            matches!(election, Election::Leader(_)) && self.log.committed() < self.log.published;
         let (slow_cycle, timeout) = (self.wait(Wait::SlowCycle), self.wait(Wait::Stall));
         let (recorded, measures) = (self.log.recorded, &mut self.progress.measures);
         let last_recorded = core::mem::replace(&mut measures.last_recorded, recorded);
         let change = match last_recorded < recorded || recorded < measures.recordable {
             _ if span < slow_cycle => -span.0 / 2,
-            true => length / 2,
-            false => 0,
+            is_recording if is_recording || awaits_commit => length / 2,
+            _ => 0,
         };
         // The upper limit lets a member count as sound again soon after its disk has recovered.
         measures.slow_writes = Nanos((measures.slow_writes.0 + change).clamp(0, timeout.0 / 2 * 3));
@@ -283,6 +291,13 @@ impl Context {
     pub(crate) fn is_behind_leader(&self) -> bool {
         self.leadership.commit_position > self.log.recorded
             || self.progress.measures.reception.duration > Nanos(0)
+    }
+
+    /// Whether a part of the log has arrived, and waits for a slow disk. A new subscription would
+    /// only need further syncs. After a long wait, the cause may be another one.
+    pub(crate) fn awaits_sync(&self) -> bool {
+        let slow = self.wait(Wait::UsualLag)..SLOW_SYNCS_MAX;
+        slow.contains(&self.progress.measures.recording.duration())
     }
 
     fn measure_leadership(&mut self, election: &Election, span: Nanos) {

@@ -32,6 +32,16 @@ fn a_candidate_that_no_quorum_hears_does_not_always_stand_first() {
 }
 
 #[test]
+fn a_member_does_not_stand_aside_for_one_that_needs_the_vote_of_a_deaf_member() {
+    assert_eq!(Run::new(105_406, None).run(), Ok(()));
+}
+
+#[test]
+fn a_leader_transfers_for_kept_out_members_although_another_follower_is_slow() {
+    assert_eq!(Run::new(100_883, None).run(), Ok(()));
+}
+
+#[test]
 fn each_rule_of_progress_is_needed() {
     for (rule, fault, invariant) in [
         (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),

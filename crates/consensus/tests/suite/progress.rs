@@ -311,7 +311,9 @@ fn a_leader_that_gave_way_tells_the_others_and_neither_stands_nor_vetoes_at_firs
     let waited = (1..100).find(|_| {
         bench.ms += 50;
         for id in [ONE, TWO] {
-            bench.core.on_progress_report(&report(id), at(bench.ms));
+            bench
+                .core
+                .on_progress_report(&ProgressReport { able_count: 2, ..report(id) }, at(bench.ms));
             bench.receive(canvass(id, 0, 96));
         }
         bench.core.observe_progress(&own, at(bench.ms));
@@ -333,7 +335,10 @@ fn a_stalled_member_does_not_stand_aside_if_an_older_list_of_members_needs_its_v
             bench.ms += 50;
             bench.core.observe_progress(&own, at(bench.ms));
             for id in [ONE, TWO] {
-                bench.core.on_progress_report(&report(id), at(bench.ms));
+                bench.core.on_progress_report(
+                    &ProgressReport { able_count: 2, ..report(id) },
+                    at(bench.ms),
+                );
                 bench.receive(canvass(id, 0, 96));
             }
             bench.core.election_state() != ElectionState::Canvass
@@ -367,14 +372,26 @@ fn a_veto_defeats_a_quorum_only_in_the_first_term_after_its_log() {
         bench.receive(canvass(ONE, 0, 96));
         (0..2).for_each(|_| bench.tick(1_000));
         let ballot = term(candidate_term + 1);
-        bench.receive(vote(ONE, ballot));
         let PeerMessage::Vote(answer) = vote(TWO, ballot) else { unreachable!() };
         let (log_leadership_term_id, log_position) = (term(0), Position(192));
         let veto = Vote { log_leadership_term_id, log_position, vote: false, ..answer };
         bench.receive(PeerMessage::Vote(veto));
+        bench.receive(vote(ONE, ballot));
         bench.tick(200);
         assert_eq!(bench.core.election_state() == ElectionState::LeaderLogReplication, wins);
     }
+}
+
+#[test]
+fn the_first_ballot_after_a_start_does_not_wait_for_an_absent_member_again() {
+    let (terms, recorded) = (records(&[(0, 0)]), Position(96));
+    let recovery = Recovery { terms, candidate_term: term(0), recorded, ..Recovery::empty() };
+    let mut bench = member(3, &recovery);
+    bench.receive(canvass(ONE, 0, 96));
+    (0..2).for_each(|_| bench.tick(1_000));
+    bench.receive(vote(ONE, term(1)));
+    bench.tick(1);
+    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
 }
 
 #[test]

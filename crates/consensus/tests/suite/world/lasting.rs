@@ -11,10 +11,12 @@
 
 use std::collections::VecDeque;
 
-use consensus::{Consensus, Control, ElectionState, MemberId, ProgressRule, Rules, Timeouts};
+use consensus::{
+    Consensus, Control, ElectionState, MemberId, ModuleState, ProgressRule, Rules, Timeouts,
+};
 use wire::cluster::progress::{MemberCondition, StallCause};
 
-use super::node::{Costs, Delays, Dropped};
+use super::node::{Costs, Delays, Dropped, Node};
 use super::{STEP_NS, World, steps};
 
 const FAULTS_IN_A_ROW: usize = 3;
@@ -118,6 +120,7 @@ pub struct Run {
     next_snapshot: u64,
     /// Whether no message has been appended since the last request for a snapshot.
     is_snapshot_last: bool,
+    snapshot_began: Option<u64>,
     history: Vec<String>,
     pub faults_on_leader: u64,
 }
@@ -145,6 +148,7 @@ impl Run {
             are_snapshots_by_all: dice.one_in(2),
             next_snapshot: 0,
             is_snapshot_last: false,
+            snapshot_began: None,
             history: Vec::new(),
             faults_on_leader: 0,
             world,
@@ -373,7 +377,21 @@ impl Run {
             return Ok(());
         }
         let end = self.expected.since + EXCLUSION_MAX * self.expected.sick.len() as u64;
-        self.await_sound_members(end, "a sound member is kept out")
+        let verdict = self.await_sound_members(end, "a sound member is kept out");
+        // Under a sound leader, the member may still replay what it has missed, with all snapshots.
+        let is_let_in = |it: &Node| {
+            it.core.as_ref().is_some_and(|it| it.election_state() == ElectionState::FollowerReplay)
+        };
+        match self.world.leader().filter(|it| !self.expected.sick.contains(it)) {
+            Some(_)
+                if verdict.is_err()
+                    && self.violation().is_none()
+                    && self.world.nodes.iter().any(is_let_in) =>
+            {
+                self.await_sound_members(end + RECOVERY_MAX, "a sound member is kept out")
+            }
+            _ => verdict,
+        }
     }
 
     fn await_sound_members(&mut self, end: u64, violation: &str) -> Verdict {
@@ -427,6 +445,7 @@ impl Run {
         self.world.step += if is_busy { STRIDES.1 } else { STRIDES.0 };
         self.world.step_nodes(World::step_delayed_node);
         self.step_clients();
+        self.pause_after_snapshot();
         if let Some((leader, _)) = self.clients.leader
             && self.next_snapshot <= self.world.step
             && !self.is_snapshot_last
@@ -436,6 +455,18 @@ impl Run {
             (self.next_snapshot, self.is_snapshot_last) = (self.world.step + pause, true);
         }
         self.violation().map_or(Ok(()), |violation| self.fail(&violation))
+    }
+
+    /// As the module does, serves the clients for as long as the last snapshot took.
+    fn pause_after_snapshot(&mut self) {
+        let leader = self.clients.leader.and_then(|(it, _)| self.world.nodes[it].core.as_ref());
+        if leader.is_some_and(|core| core.module_state() == ModuleState::Snapshot) {
+            let (now, began) =
+                (self.world.step, *self.snapshot_began.get_or_insert(self.world.step));
+            self.next_snapshot = self.next_snapshot.max(now + (now - began).min(steps(20_000)));
+        } else {
+            self.snapshot_began = None;
+        }
     }
 
     fn request_snapshot(&mut self, leader: usize, follower: usize) {
