@@ -138,7 +138,7 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
             command
         }
     };
-    let output = command.env("INJECTED_BUG", number.to_string()).output();
+    let output = command.current_dir(tree).env("INJECTED_BUG", number.to_string()).output();
     let output = output.map_err(|_| BugsError::Program("the start of a simulation test"))?;
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text);

@@ -286,7 +286,13 @@ impl World {
             // host refuses datagrams to unused ports, instead of ignoring them.
             lock(&self.network).set_power(host, true);
         }
-        let agents = build(&ports).into_iter().map(ScheduledAgent::new).collect();
+        let mut agents: Vec<_> = build(&ports).into_iter().map(ScheduledAgent::new).collect();
+        // No thread starts before the launch has finished its work on the disk.
+        let Host { store, stalled_until, .. } = &self.hosts[host.0];
+        if let time @ Nanos(1..) = store.faults().take_blocked_time() {
+            let until = (self.now + time).max(*stalled_until);
+            agents.iter_mut().for_each(|agent| agent.disk_blocked_until = until);
+        }
         let paused_until = self.hosts[host.0].clock.frozen_until();
         let process = Process { host, agents, paused_until, alive, ports };
         self.processes.push(Some(process));

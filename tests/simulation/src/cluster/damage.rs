@@ -307,7 +307,7 @@ impl SimulationRun {
             && (0..self.members.len()).filter(|&it| it != member).all(is_reliable)
     }
 
-    fn open_scars(&self, member: usize) -> impl Iterator<Item = &Scar> {
+    pub(super) fn open_scars(&self, member: usize) -> impl Iterator<Item = &Scar> {
         let ports = self.ports_of(member);
         self.checker.scars(member).iter().filter(move |scar| scar.is_open(&ports))
     }

@@ -76,7 +76,10 @@ impl SimulationRun {
         }
         let until = self.world.elapsed() + span;
         let elections_before = self.checker.views()[member].counters.elections;
+        let had_damage = self.open_scars(member).next().is_some();
+        let scars_before = (!had_damage).then(|| self.checker.scars(member).len());
         let state = &mut self.members[member];
+        state.scars_before = scars_before;
         (state.elections_before, state.failed_operations_before) =
             (elections_before, failed_operations_before);
         state.disk_fault = Some((kind, until));

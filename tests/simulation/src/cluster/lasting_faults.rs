@@ -33,6 +33,9 @@ const ROUNDS_MAX: u64 = 3;
 const ROUND_MS: u64 = 10_000;
 /// About how many messages of all clients may wait for their answers while faults last.
 const BACKLOG_MAX: i64 = 64;
+/// The same for long messages. Only five of them fit into the window of the short log of a run, and
+/// no member sees how long the others wait in their clients.
+const LONG_BACKLOG_MAX: i64 = 16;
 /// Longest datagram in bytes on a link that drops long ones. Heartbeats and votes are shorter.
 const SHORT_MTU: usize = 1_200;
 /// The numbers of the events begin here, above those of all other faults.
@@ -168,7 +171,8 @@ impl SimulationRun {
         // The log has to grow by several segments, so that there is something to purge.
         oracle.clients.fixed_length = self.lasting.awaits_purges.then_some(6_000);
         // No bound holds for the wait in a queue that may have any length.
-        oracle.clients.backlog_max = Some(BACKLOG_MAX / self.clients.len().max(4) as i64);
+        let backlog = if self.lasting.awaits_purges { LONG_BACKLOG_MAX } else { BACKLOG_MAX };
+        oracle.clients.backlog_max = Some((backlog / self.clients.len().max(4) as i64).max(1));
         drop(oracle);
         let began = self.world.elapsed();
         for &event in events {

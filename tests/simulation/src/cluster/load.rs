@@ -43,7 +43,7 @@ pub(super) struct Load {
     rate: u64,
     /// Number of the next message, counted from 1.
     next_number: i64,
-    /// Number of the last message that has its answer.
+    /// How many messages have their answer. One that was lost and asked for again comes late.
     answered: i64,
     /// When the next messages are submitted.
     next_submit: Nanos,
@@ -67,7 +67,7 @@ impl Load {
     pub(super) fn on_answer(&mut self, number: i64, payload: &[u8], oracle: &mut Oracle) {
         match oracle.clients.identify_answer((self.process, number)) {
             AnswerTo::Message(number) => {
-                self.answered = number;
+                self.answered += 1;
                 let is_fresh = self.first_fresh_number.is_some_and(|from| number >= from);
                 oracle.on_answered(self.process, number, is_fresh, payload);
             }

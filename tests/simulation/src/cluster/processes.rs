@@ -59,6 +59,8 @@ pub(super) struct Member {
     pub(super) failed_operations_before: u64,
     /// How many elections the member had entered before the present disk fault.
     pub(super) elections_before: u64,
+    /// How many of its pieces had been damaged by then; `None` if one was not repaired yet.
+    pub(super) scars_before: Option<usize>,
     /// When the test first saw [`FAILED_SYNCS_MAX`] failed syncs of the present process.
     sync_failed_at: Option<Nanos>,
     /// A copy of the disk from the time at which syncs began to do nothing; `None` while syncs
@@ -106,6 +108,7 @@ impl Member {
             fault_since_start: None,
             failed_operations_before: 0,
             elections_before: 0,
+            scars_before: None,
             sync_failed_at: None,
             last_synced: None,
             backup: None,
@@ -443,11 +446,12 @@ impl SimulationRun {
         let elections = self.checker.views()[member].counters.elections;
         let at = *state.sync_failed_at.get_or_insert(now);
         // A member survives failed syncs in two cases. If they concern data that the member copies
-        // in an election, it copies the data again. If they concern a snapshot, it abandons the
-        // snapshot. The test does not know which file failed, so it accepts any failure after a new
-        // election, or soon after the request for a snapshot.
-        let is_allowed =
-            elections != state.elections_before || at < self.last_snapshot + SNAPSHOT_TIME_MAX;
+        // in an election or for a repair, it copies the data again. If they concern a snapshot, it
+        // abandons the snapshot. The test does not know which file failed, so it accepts any
+        // failure after a new election, beside damage, or soon after the request for a snapshot.
+        let is_allowed = elections != state.elections_before
+            || state.scars_before != Some(self.checker.scars(member).len())
+            || at < self.last_snapshot + SNAPSHOT_TIME_MAX;
         if state.running_time(at, now) > EXIT_DELAY_MAX && !is_allowed && !self.plan.is_hostile {
             let violation = format!("I-11: member {member} still runs after {failed} failed syncs");
             return Err(self.failure(violation));

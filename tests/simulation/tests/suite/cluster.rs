@@ -94,7 +94,10 @@ fn a_vote_that_is_not_saved_is_found() {
 /// A purge that the snapshots of a quorum do not cover violates I-30.
 #[test]
 fn a_purge_without_a_quorum_is_found() {
-    let violation = first_violation(InjectedBug::PurgeWithoutQuorum, 10);
+    let kinds = [FaultKind::DistantFollower, FaultKind::FailSnapshot];
+    let draw = |seed| Scenario::draw_with(seed, &kinds).with_purges();
+    let fail = |seed| run_scenario(&draw(seed), InjectedBug::PurgeWithoutQuorum).err();
+    let violation = (1..40).find_map(fail).unwrap().description;
     assert!(violation.starts_with("I-30"), "{violation}");
 }
 

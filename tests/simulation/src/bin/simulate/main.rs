@@ -37,7 +37,7 @@ enum SimulationTest {
         inject: Option<TransportBug>,
     },
     /// Clusters and clients: no acknowledged message is lost, and none is executed twice.
-    Cluster(ClusterTest),
+    Cluster(Box<ClusterTest>),
 }
 
 #[derive(Args)]
@@ -57,9 +57,9 @@ struct ClusterTest {
     /// Print the settings and faults of this seed.
     #[arg(long, value_name = "SEED")]
     show: Option<u64>,
-    /// Run the scenario in this file instead of seeds.
-    #[arg(long, value_name = "FILE")]
-    scenario: Option<PathBuf>,
+    /// Run the scenario in this file. With --count, run its settings and faults with each seed.
+    #[arg(long, value_name = "FILE", value_parser = scenarios::read)]
+    scenario: Option<scenarios::ScenarioFile>,
     /// Inject this bug, and pass only if the test finds it. docs/internals/known-bugs.md lists the
     /// bugs.
     #[arg(long, alias = "plant", value_name = "BUG", value_parser = parse_bug)]
@@ -98,9 +98,9 @@ struct Seeds {
     /// Number of seeds.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
-    /// The first seed.
-    #[arg(long, alias = "first", default_value_t = 1)]
-    seed: u64,
+    /// The first seed, 1 by default.
+    #[arg(long, alias = "first")]
+    seed: Option<u64>,
     /// Print a hash of all events of each seed, to compare two runs.
     #[arg(long)]
     trace: bool,
@@ -114,7 +114,7 @@ impl Seeds {
     /// reproduce the failure of a seed.
     fn sweep(&self, test: &str, options: &str) -> Sweep {
         Sweep {
-            first: self.seed,
+            first: self.seed.unwrap_or(1),
             count: self.count,
             stops_at_failure: self.until_failure,
             only_invariant: None,
@@ -175,12 +175,13 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
         print!("{}", test.draw(seed));
         return ExitCode::SUCCESS;
     }
-    if let Some(path) = &test.scenario {
-        return scenarios::run_file(path, injected, test.story);
-    }
     if let Some(seed) = test.minimise {
         let scenario = test.draw(seed);
         return scenarios::print_minimised(&scenario, injected);
+    }
+    if let Some(file) = test.scenario.as_ref().filter(|_| test.seeds.count == 1) {
+        let seed = test.seeds.seed.unwrap_or(file.scenario.seed);
+        return scenarios::run_one(&test.draw(seed), injected, test.story);
     }
     let results = sweep::run(&test.sweep(), |seed| {
         let scenario = test.draw(seed);
@@ -204,7 +205,11 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
 
 impl ClusterTest {
     fn draw(&self, seed: u64) -> cluster::Scenario {
-        let mut scenario = cluster::Scenario::draw_with(seed, &self.with);
+        let mut scenario = match &self.scenario {
+            Some(file) => file.scenario.clone(),
+            None => cluster::Scenario::draw_with(seed, &self.with),
+        };
+        scenario.seed = seed;
         scenario.only_invariant.clone_from(&self.only);
         let scenario = if self.purges { scenario.with_purges() } else { scenario };
         let scenario = if self.feeds { scenario.with_feed() } else { scenario };
@@ -219,7 +224,9 @@ impl ClusterTest {
         let feeds = if self.feeds { " --feeds" } else { "" };
         let inject = self.inject.map_or_else(String::new, |it| format!(" --inject {}", it.name()));
         let only = self.only.as_ref().map_or_else(String::new, |id| format!(" --only {id}"));
-        let options = inject + &only + &with + only_lasting + purges + feeds;
+        let file = self.scenario.as_ref().map(|it| format!(" --scenario {}", it.path));
+        let options =
+            file.unwrap_or_default() + &inject + &only + &with + only_lasting + purges + feeds;
         Sweep { only_invariant: self.only.clone(), ..self.seeds.sweep("cluster", &options) }
     }
 }
@@ -231,7 +238,7 @@ mod tests {
     fn cluster_test(options: &str) -> ClusterTest {
         let words = format!("simulate cluster {options}");
         match Arguments::try_parse_from(words.split_whitespace()).unwrap().test {
-            SimulationTest::Cluster(test) => test,
+            SimulationTest::Cluster(test) => *test,
             SimulationTest::Transport { .. } => panic!("expected the cluster test"),
         }
     }
@@ -261,7 +268,7 @@ mod tests {
     #[test]
     fn earlier_names_of_options_still_work() {
         let test = cluster_test("--first 7 --plant vote-not-saved");
-        assert_eq!(test.seeds.seed, 7);
+        assert_eq!(test.seeds.seed, Some(7));
         assert_eq!(test.inject, Some(cluster::InjectedBug::VoteNotSaved));
     }
 }

@@ -14,20 +14,22 @@ pub(crate) fn describe_failure(failure: &Failure, story: bool) -> String {
     format!("{lines}seed {seed}: after {millis} ms: {}", failure.description)
 }
 
-/// Runs the scenario in a file. If a bug is injected, the program succeeds only if the scenario
-/// fails.
-pub(crate) fn run_file(path: &Path, bug: InjectedBug, story: bool) -> ExitCode {
+#[derive(Clone)]
+pub(crate) struct ScenarioFile {
+    pub(crate) path: String,
+    pub(crate) scenario: Scenario,
+}
+
+pub(crate) fn read(path: &str) -> Result<ScenarioFile, String> {
     #[allow(clippy::disallowed_methods)] // The path comes from the command line.
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    let scenario = text.and_then(|text| text.parse::<Scenario>().map_err(|it| it.to_string()));
-    let scenario = match scenario {
-        Ok(scenario) => scenario,
-        Err(error) => {
-            println!("result: {}: {error}", path.display());
-            return ExitCode::FAILURE;
-        }
-    };
-    let outcome = cluster::run_scenario(&scenario, bug);
+    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let scenario = text.parse::<Scenario>().map_err(|error| error.to_string())?;
+    Ok(ScenarioFile { path: path.to_string(), scenario })
+}
+
+/// Runs a scenario. If a bug is injected, the program succeeds only if the scenario fails.
+pub(crate) fn run_one(scenario: &Scenario, bug: InjectedBug, story: bool) -> ExitCode {
+    let outcome = cluster::run_scenario(scenario, bug);
     let (has_passed, suffix) = check_outcome(outcome.is_err(), bug);
     match outcome {
         Ok(outcome) => println!("result: no violation, trace {:016x}{suffix}", outcome.trace_hash),
