@@ -39,7 +39,7 @@ impl Consensus {
             transfers = 0;
         }
         duration = match self.leads() && ctx.progress.follows(ProgressRule::TransferForKeptOut) {
-            true if ctx.is_member_kept_out() => duration + span,
+            true if ctx.is_member_kept_out(|it| ctx.is_served(it)) => duration + span,
             true => Nanos(0).max(duration - span),
             false => Nanos(0),
         };
@@ -47,6 +47,7 @@ impl Consensus {
             (has_tried, transfers) = (false, transfers.saturating_add(1));
         }
         if duration >= ctx.wait(Wait::KeptOut { transfers })
+            && ctx.is_member_kept_out(|it| ctx.is_served(it) || ctx.has_caught_up(it))
             && let Some(successor) = ctx.best_connected_follower()
         {
             (duration, has_tried) = (Nanos(0), true);
@@ -67,17 +68,22 @@ impl Context {
         report.leader_member_id == self.id().0 && report.stall != StallCause::Reception
     }
 
+    /// A member reports `Reception` for a while after it has got the log.
+    fn has_caught_up(&self, report: &ProgressReport) -> bool {
+        report.leader_member_id == self.id().0 && report.log_position >= self.log.committed().0
+    }
+
     fn best_connected_follower(&self) -> Option<MemberId> {
         let fit = self.reports().filter(|it| self.is_served(it) && it.rank < Rank::Behind);
         fit.min_by_key(|it| (Reverse(it.able_count), it.rank)).map(|it| MemberId(it.member_id))
     }
 
     /// Whether an able member has contact with another one, but does not get this leader's log.
-    fn is_member_kept_out(&self) -> bool {
+    fn is_member_kept_out(&self, is_served: impl Fn(&ProgressReport) -> bool) -> bool {
         let heard = self.reports().filter(|it| has_flag(it, ABLE)).count();
         let shows_one = |it: &ProgressReport| {
             usize::try_from(it.able_count).is_ok_and(|count| count > heard)
-                || has_flag(it, ABLE) && it.able_count > 1 && !self.is_served(it)
+                || has_flag(it, ABLE) && it.able_count > 1 && !is_served(it)
         };
         // A change of members keeps some out on purpose.
         let is_changing = |id| self.members.has_other_member_list(id) || self.is_newcomer(id);
