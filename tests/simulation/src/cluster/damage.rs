@@ -34,8 +34,8 @@ const DOWN_TIME_MAX_MS: u64 = 1_500;
 /// members have repaired it.
 const REPAIR_TIME_MAX: Nanos = Nanos::from_secs(90);
 const REPAIR_CHECK_INTERVAL: Nanos = Nanos::from_millis(500);
-/// The counter that exists while a recording has a hole.
-const HOLE_COUNTER: CounterTypeId = CounterTypeId(1140);
+/// The holes in log and snapshots. The archive also counts those in the rest of a failed snapshot.
+const HOLE_COUNTER: CounterTypeId = CounterTypeId(975);
 
 /// New bytes at an offset of a file.
 struct Change {
@@ -346,7 +346,7 @@ impl SimulationRun {
             let mut scars = self.open_scars(member).peekable();
             if scars.peek().is_none() {
                 let hole = counters::read(&self.ports_of(member), DRIVER_DIRECTORY, HOLE_COUNTER);
-                let is_false = hole.is_some() && !self.checker.scars(member).is_empty();
+                let is_false = hole > Some(0) && !self.checker.scars(member).is_empty();
                 return is_false.then(|| format!("member {member} reports a hole, but has none"));
             }
             let all = all.get_or_insert_with(|| self.all_pieces());
