@@ -3,6 +3,7 @@
 import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import httpx
@@ -53,6 +54,9 @@ def test_tokens_name_callers_and_change_without_a_restart(lab: Lab) -> None:
             "--token-file=tokens", f"--key-file=keys/{role}.key", name=role, is_ready=False
         )
     until(lambda: "--role gateway" in lab.log("client"))
+    unnamed = lab.gateway("--key-file=keys/client.key", name="unnamed")
+    refusal = http.post(f"{unnamed}/request", json=ORDER, headers={"idempotency-key": "1"})
+    assert refusal.status_code == 501
     for name in ["ann", "guest", "guest"]:
         book = http.post(
             f"{url}/request", json=ORDER, headers={"idempotency-key": "1", **bearer(name)}
@@ -93,6 +97,15 @@ def test_certificates_name_callers_and_change_without_a_restart(lab: Lab) -> Non
     assert order(old, old.issue_cert("member-0")).status_code == 401
     with pytest.raises(httpx.TransportError):
         order(old, new.issue_cert("ann.test"))
+    context = ssl.create_default_context(cadata=old.cert_pem.bytes().decode())
+    old.issue_cert("eve.test", not_after=datetime.now(UTC) + timedelta(seconds=5)).configure_cert(
+        context
+    )
+    with httpx.Client(verify=context, trust_env=False) as brief:
+        first = brief.get(f"{url}/metrics").raise_for_status()
+        tls = first.extensions["network_stream"].get_extra_info("ssl_object")
+        assert not tls.session.has_ticket
+        until(lambda: "has expired" in brief.get(f"{url}/metrics").text)
     new.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(lab.path / "own")
     until(lambda: order(new, None).status_code == 401)
 

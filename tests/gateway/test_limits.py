@@ -1,5 +1,7 @@
 """Each limit refuses quickly, and leaves the other callers alone."""
 
+import time
+
 import pytest
 from lab import UPGRADE, Lab, http, metric, raw, until
 from test_calls import bearer, write_tokens
@@ -51,10 +53,50 @@ def test_connections_and_requests_in_flight(lab: Lab) -> None:
     assert http.post(f"{url}/request").status_code == 429
     held.append(raw(url))
     assert status(url, f"{POST}\r\n") == 503
+    assert status(url, "GET /health HTTP/1.1\r\n\r\n") == 200
     assert http.post(f"{url}/request").headers["retry-after"] == "1"
     assert http.post(f"{url}/request", headers=bearer("ann")).is_success
     held[0].close()
     until(lambda: status(url, f"{POST}\r\n") == 200)
+
+
+def test_one_name_leaves_connections_and_memory_to_others(lab: Lab) -> None:
+    lab.cluster("coracle node")
+    write_tokens(lab, "ann")
+    flags = ["--max-connections=40", "--max-memory=16m", "--timeout=60s", "--token-file=tokens"]
+    url = lab.gateway(*flags, "--anonymous")
+    held = [raw(url, UPGRADE) for _ in range(31)]
+    assert sorted(it.recv(12)[9:] for it in held) == [b"101"] * 30 + [b"429"]
+    for connection in held:
+        connection.close()
+    until(lambda: metric(url, "gateway_connections") < 3)
+    # This socket never reads its answers. The mask of its frames is 0.
+    message = b"1 request\n" + bytes(1_000_000)
+    with raw(url, UPGRADE) as deaf:
+        assert deaf.recv(999)[9:12] == b"101"
+        for _ in range(50):
+            deaf.sendall(b"\x82\xff" + len(message).to_bytes(8) + bytes(4) + message)
+            assert http.post(f"{url}/request", content=message, headers=bearer("ann")).is_success
+        until(lambda: 8 << 20 < metric(url, "gateway_memory_bytes") <= 12 << 20)
+    until(lambda: metric(url, "gateway_memory_bytes") == 0)
+
+
+def test_long_answers_and_timeouts_on_a_socket(lab: Lab) -> None:
+    lab.cluster("coracle node")
+    url, hasty = lab.gateway(), lab.gateway("--timeout=1s", name="hasty")
+    with connect(f"ws{url[4:]}/socket", proxy=None, max_queue=None) as socket:
+        bodies = ["a" * length for length in [1, 900_000, 2, 20_000, 70_000, 3]]
+        for body in bodies:
+            socket.send(f"1 request\n{body}")
+            socket.ping()
+        assert all(socket.recv(20) == f"1 200\n{body}" for body in bodies)
+    lab.kill("1", "2")
+    with connect(f"ws{hasty[4:]}/socket", proxy=None, max_queue=None) as socket:
+        deadline = time.monotonic() + 30
+        for _ in range(200):
+            socket.send("1 request")
+        answers = {socket.recv(deadline - time.monotonic())[:5] for _ in range(200)}
+        assert answers <= {"1 503", "1 504"}
 
 
 def test_idle_and_slow_peers(lab: Lab) -> None:

@@ -244,15 +244,12 @@ fn execute(
     answer.clear();
     let (status, reason) = match host.query(&query, answer) {
         Ok(Ok(())) if answer.len() <= max => return AnswerStatus::Answered,
-        Ok(Ok(())) => {
-            let length = answer.len();
-            (AnswerStatus::Refused, format!("answer of {length} bytes exceeds the limit of {max}"))
-        }
+        Ok(Ok(())) => (AnswerStatus::Refused, QueryError::describe_too_long(answer.len(), max)),
         Ok(Err(error @ QueryError::Unsupported)) => (AnswerStatus::Unsupported, error.to_string()),
         Ok(Err(QueryError::Refused(reason))) => (AnswerStatus::Refused, reason),
         Err(panic) => {
             errors.push(format!("the service panicked in query: {panic}"));
-            (AnswerStatus::Refused, "the service panicked: see its error log".to_string())
+            (AnswerStatus::Refused, QueryError::PANICKED.to_string())
         }
     };
     *answer = reason.into_bytes();

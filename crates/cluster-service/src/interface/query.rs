@@ -61,3 +61,34 @@ pub enum QueryError {
     #[error("{0}")]
     Refused(String),
 }
+
+impl QueryError {
+    pub(crate) const PANICKED: &str = "the service panicked: see its error log";
+
+    pub(crate) fn describe_too_long(length: usize, max: usize) -> String {
+        format!("answer of {length} bytes exceeds the limit of {max}")
+    }
+
+    /// Whether the reason of a refusal is a failure of the service, and no fault of the query.
+    /// Only the text tells that, because earlier clients know no further status.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_failure(reason: &str) -> bool {
+        let mut numbers = reason.split(' ').filter_map(|word| word.parse().ok());
+        let lengths = numbers.next().zip(numbers.next());
+        reason == Self::PANICKED
+            || lengths.is_some_and(|(length, max)| reason == Self::describe_too_long(length, max))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_and_too_long_an_answer_are_failures_of_the_service() {
+        assert!(QueryError::is_failure(QueryError::PANICKED));
+        assert!(QueryError::is_failure(&QueryError::describe_too_long(9, 8)));
+        assert!(!QueryError::is_failure("order 9 exceeds the limit of 8"));
+    }
+}

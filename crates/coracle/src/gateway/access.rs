@@ -8,6 +8,7 @@ use std::time::Duration;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderValue, ORIGIN};
 use ring::digest::{SHA256, digest};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::UnixTime;
 use wire::numbered::envelope::is_gateway;
 
 use super::problem::Problem;
@@ -31,7 +32,15 @@ pub(super) struct Access {
 #[derive(Clone)]
 pub(super) struct Caller {
     pub(super) name: Arc<str>,
-    token_hash: Option<Vec<u8>>,
+    pub(super) proof: Proof,
+}
+
+/// What names a caller. It may end before the connection does.
+#[derive(Clone)]
+pub(super) enum Proof {
+    None,
+    Token { hash: Vec<u8> },
+    Certificate { expiry_s: u64 },
 }
 
 impl Caller {
@@ -126,27 +135,37 @@ impl Shared {
         &self,
         headers: &HeaderMap,
         token_in_url: Option<&str>,
-        certified: Option<&Arc<str>>,
+        certified: Option<&Caller>,
     ) -> Result<Caller, Problem> {
         let bearer = headers.get(AUTHORIZATION).and_then(|it| it.as_bytes().split_at_checked(7));
         let bearer = bearer.filter(|it| it.0.eq_ignore_ascii_case(b"bearer "));
         let token = bearer.map(|it| it.1.trim_ascii()).or_else(|| token_in_url.map(str::as_bytes));
         let token_hash = token.filter(|_| self.options.token_file.is_some()).map(hash);
         let is_open = self.options.anonymous || !self.options.has_authentication();
-        let name = match &token_hash {
-            Some(hash) => self.access().names.get(hash).cloned().ok_or("the token is not known"),
-            None => (certified.cloned().or_else(|| is_open.then(|| ANONYMOUS.into())))
-                .ok_or("expected Authorization: Bearer TOKEN, or a client certificate with a name"),
+        let caller = match (token_hash, certified) {
+            (Some(hash), _) => {
+                let name = self.access().names.get(&hash).cloned().ok_or("the token is not known");
+                name.map(|name| Caller { name, proof: Proof::Token { hash } })
+            }
+            (None, Some(caller)) => self.check_proof(caller).map(|()| caller.clone()),
+            (None, None) if is_open => Ok(Caller { name: ANONYMOUS.into(), proof: Proof::None }),
+            (None, None) => {
+                Err("expected Authorization: Bearer TOKEN, or a client certificate with a name")
+            }
         };
-        Ok(Caller { name: name.map_err(|it| Problem::new(401, it))?, token_hash })
+        caller.map_err(|it| Problem::new(401, it))
     }
 
-    /// For connections that outlast a change of the tokens.
-    pub(super) fn check_token(&self, caller: &Caller) -> Result<(), Problem> {
-        let is_known = |hash| self.access().names.get(hash) == Some(&caller.name);
-        match caller.token_hash.as_ref().is_none_or(is_known) {
-            true => Ok(()),
-            false => Err(Problem::new(401, "the token was removed")),
+    /// For connections that outlast their token or certificate.
+    pub(super) fn check_proof(&self, caller: &Caller) -> Result<(), &'static str> {
+        match &caller.proof {
+            Proof::Token { hash } if self.access().names.get(hash) != Some(&caller.name) => {
+                Err("the token was removed")
+            }
+            Proof::Certificate { expiry_s } if UnixTime::now().as_secs() > *expiry_s => {
+                Err("the certificate has expired")
+            }
+            _ => Ok(()),
         }
     }
 

@@ -9,12 +9,21 @@ use typed::Refusal;
 use wire::numbered::envelope::{Envelope, NO_GATEWAY};
 
 use super::access::Caller;
+use super::budget::Lease;
 use super::problem::Problem;
 use super::{Shared, lock};
 use crate::connection::{PendingAnswer, PendingQuery};
 
-/// A long body counts as several requests, so the quota also limits the memory of a caller.
+/// A long body counts as several requests.
 pub(super) const UNIT_BYTES: usize = 16 << 10;
+/// Each call leases at least this, so that a short answer always has room.
+const CALL_BYTES_MIN: usize = 1 << 10;
+
+/// The place of one call in its caller's quota and memory.
+pub(super) struct Room {
+    permit: OwnedSemaphorePermit,
+    memory: Lease,
+}
 
 #[derive(Default)]
 pub(super) struct Quotas(Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>);
@@ -38,15 +47,29 @@ pub(super) struct Call {
     pub(super) is_typed: bool,
     /// Whether the service reserves the texts of refusals.
     has_refusals: bool,
-    _permit: OwnedSemaphorePermit,
+    room: Room,
 }
 
 impl Shared {
-    pub(super) fn reserve(
+    /// `length` is that of the body, as far as it has arrived.
+    pub(super) fn find_room(&self, caller: &Caller, length: usize) -> Result<Room, Problem> {
+        let permit = self.reserve(caller, 1 + length / UNIT_BYTES)?;
+        Ok(Room { permit, memory: self.memory.lease(&caller.name, length.max(CALL_BYTES_MIN))? })
+    }
+
+    pub(super) fn widen(
         &self,
+        room: &mut Room,
         caller: &Caller,
-        units: usize,
-    ) -> Result<OwnedSemaphorePermit, Problem> {
+        length: usize,
+    ) -> Result<(), Problem> {
+        if let units @ 1.. = 1 + length / UNIT_BYTES - room.permit.num_permits() {
+            room.permit.merge(self.reserve(caller, units)?);
+        }
+        room.memory.grow_to(length)
+    }
+
+    fn reserve(&self, caller: &Caller, units: usize) -> Result<OwnedSemaphorePermit, Problem> {
         let (mut quotas, max) = (lock(&self.quotas.0), self.options.max_in_flight);
         if quotas.len() > 2 * self.options.max_connections {
             quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
@@ -62,14 +85,14 @@ impl Shared {
         })
     }
 
-    /// After an error, nothing was sent.
+    /// `began` is when the call arrived. After an error, nothing was sent.
     pub(super) async fn start(
         &self,
-        (caller, permit): (&Caller, OwnedSemaphorePermit),
+        (caller, room): (&Caller, Room),
         kind: Kind<'_>,
         body: &[u8],
+        began: Instant,
     ) -> Result<Call, Problem> {
-        let began = Instant::now();
         let link = self.link(began + self.timeout).await?;
         let pending = match kind {
             Kind::Query => {
@@ -78,6 +101,11 @@ impl Shared {
             Kind::Request([_, ..]) if !link.traits.accepts_callers => {
                 let text =
                     "this service keeps no idempotency keys: it needs Deduplication::admit_from";
+                return Err(Problem::new(501, text));
+            }
+            // Its keys would belong to this gateway, so another one would execute them again.
+            Kind::Request([_, ..]) if !link.traits.is_gateway => {
+                let text = "idempotency keys need a gateway whose key has the role gateway";
                 return Err(Problem::new(501, text));
             }
             Kind::Request(key) => {
@@ -100,10 +128,22 @@ impl Shared {
             }
         };
         let (is_typed, has_refusals) = (link.traits.is_typed, link.traits.accepts_callers);
-        Ok(Call { pending, began, is_typed, has_refusals, _permit: permit })
+        Ok(Call { pending, began, is_typed, has_refusals, room })
     }
 
-    pub(super) async fn finish(&self, mut call: Call) -> Result<Vec<u8>, Problem> {
+    /// The answer, and the memory for it. Nothing tells its length earlier, so it may find no room.
+    pub(super) async fn finish(&self, mut call: Call) -> Result<(Vec<u8>, Lease), Problem> {
+        let answer = self.await_answer(&mut call).await?;
+        match (call.room.memory.grow_to(answer.len()), call.pending) {
+            (Ok(()), _) => Ok((answer, call.room.memory)),
+            (Err(problem), Pending::Query(_)) => Err(problem),
+            (Err(Problem { detail, .. }), Pending::Request(_)) => {
+                Err(Problem::new(502, format!("executed, but the answer was dropped: {detail}")))
+            }
+        }
+    }
+
+    async fn await_answer(&self, call: &mut Call) -> Result<Vec<u8>, Problem> {
         let deadline = call.began + self.timeout;
         let answer = match &mut call.pending {
             Pending::Query(it) => timeout_at(deadline, it).await.map_err(|_| self.unavailable()),

@@ -11,9 +11,10 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Bytes, Frame};
 use hyper::header::{CACHE_CONTROL, HeaderName};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::access::Caller;
+use super::budget::parts;
 use super::problem::Problem;
 use super::routes::{Response, set, whole};
 use super::{Shared, lock};
@@ -26,6 +27,8 @@ const RECENT_BYTES_MAX: usize = 4 << 20;
 const UNWATCHED_MAX: Duration = Duration::from_secs(1);
 /// Proxies close connections that are silent for 30 s.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
+/// How long a consumer that is behind waits for memory, before it reads again.
+const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the service is asked again whether a caller may read.
 const PERMISSION_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -91,7 +94,8 @@ pub(super) async fn subscribe(
         };
         Some(
             match shared
-                .check_token(&consumer.caller)
+                .check_proof(&consumer.caller)
+                .map_err(|cause| Problem::new(401, cause))
                 .and_then(|()| next.unwrap_or_else(|_| Ok(":\n".into())))
             {
                 Ok(text) => (text, Some(consumer)),
@@ -101,7 +105,9 @@ pub(super) async fn subscribe(
             },
         )
     });
-    let frames = stream::iter([first, opening]).chain(rest).map(|text| Ok(Frame::data(text)));
+    let frames =
+        stream::iter([first, opening]).chain(rest).flat_map(|text| stream::iter(parts(text)));
+    let frames = frames.map(|part| Ok(Frame::data(part)));
     let mut response =
         whole(200, "text/event-stream", "").map(|_| StreamBody::new(frames).boxed_unsync());
     set(&mut response, CACHE_CONTROL, "no-store");
@@ -159,7 +165,14 @@ impl Consumer {
                 break;
             }
         }
-        let page = Box::pin(read(shared, caller, *place)).await?;
+        let mut page = Box::pin(read(shared, caller, *place)).await?;
+        // Without room, the consumer stays at its place and gets a heartbeat.
+        let Ok(memory) = shared.memory.lease(&caller.name, page.text.len()) else {
+            drop((turn, page));
+            sleep(ROOM_INTERVAL).await;
+            return Ok(":\n".into());
+        };
+        page.text = memory.attach(page.text.into());
         let mut pages = lock(&shared.recent.pages);
         if !pages.is_extending && pages.end.is_none_or(|end| end.number() < page.end.number()) {
             *pages = Pages { end: Some(page.end), ..Pages::default() };
@@ -187,6 +200,11 @@ async fn extend(shared: Arc<Shared>, caller: Caller, place: FeedPlace) {
             result => break result.ok().filter(|page| !page.text.is_empty()),
         }
     };
+    // Slow consumers keep a page after it has left the list. It counts for no caller.
+    let page = page.and_then(|page| {
+        let memory = shared.memory.lease(&Arc::default(), page.text.len()).ok()?;
+        Some(Page { text: memory.attach(page.text.into()), ..page })
+    });
     let mut pages = lock(&shared.recent.pages);
     if let Some(page) = page {
         (pages.end, pages.is_extending) = (Some(page.end), false);

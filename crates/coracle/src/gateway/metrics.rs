@@ -71,6 +71,12 @@ impl Shared {
             ),
             ("max_connections", "Their limit.", max as u64),
             (
+                "memory_bytes",
+                "Bodies, answers and events that are held.",
+                self.memory.used() as u64,
+            ),
+            ("max_memory_bytes", "Their limit.", self.options.max_memory as u64),
+            (
                 "refused_connections_total",
                 "Connections beyond the limit.",
                 it.refused_connections.get(),

@@ -6,9 +6,11 @@
 //! ```
 
 mod access;
+mod budget;
 mod calls;
 mod events;
 mod link;
+mod metered;
 mod metrics;
 mod problem;
 mod routes;
@@ -29,6 +31,7 @@ use crate::ConnectOptions;
 use crate::connection::DriverChoice;
 pub use crate::options::gateway_options::GatewayOptions;
 use access::Access;
+use budget::Budget;
 
 /// A running gateway. Dropping it refuses new connections, and waits until the requests in flight
 /// are answered, for at most [`GatewayOptions::timeout`].
@@ -48,6 +51,9 @@ struct Shared {
     cluster: watch::Sender<link::State>,
     is_draining: watch::Sender<bool>,
     connections: Arc<Semaphore>,
+    /// Those of the connections whose caller is known.
+    seats: Arc<Budget>,
+    memory: Arc<Budget>,
     quotas: calls::Quotas,
     recent: events::Recent,
     metrics: metrics::Metrics,
@@ -81,6 +87,12 @@ impl Gateway {
             cluster: watch::Sender::new(link::State::new(members)),
             is_draining: watch::Sender::new(false),
             connections: Arc::new(Semaphore::new(options.max_connections)),
+            seats: Budget::new(
+                "connections",
+                options.max_connections,
+                options.has_authentication(),
+            ),
+            memory: Budget::new("bytes", options.max_memory, options.has_authentication()),
             quotas: calls::Quotas::default(),
             recent: events::Recent::default(),
             metrics: metrics::Metrics::default(),
@@ -163,6 +175,7 @@ fn check(it: &GatewayOptions) -> Result<(), String> {
         ("max.connections", it.max_connections, 1..=1 << 24),
         ("max.body", it.max_body, 1..=16 << 20),
         ("max.in.flight", it.max_in_flight, 1 + it.max_body / calls::UNIT_BYTES..=1 << 24),
+        ("max.memory", it.max_memory, it.max_body.saturating_mul(8).max(16 << 20)..=usize::MAX / 4),
         ("threads", it.threads, 1..=256),
     ] {
         if !range.contains(&value) {

@@ -1,10 +1,12 @@
 //! [`Problem`]: a refusal with its status, as RFC 9457 describes it.
 
+use cluster_service::QueryError;
+
 use crate::{ConnectionError, FeedError};
 
 pub(super) struct Problem {
     pub(super) status: u16,
-    detail: String,
+    pub(super) detail: String,
 }
 
 impl Problem {
@@ -20,7 +22,8 @@ impl Problem {
 
 impl From<ConnectionError> for Problem {
     fn from(error: ConnectionError) -> Self {
-        let status = match error {
+        let status = match &error {
+            ConnectionError::QueryRefused { reason } if QueryError::is_failure(reason) => 500,
             ConnectionError::QueryRefused { .. } => 400,
             ConnectionError::MessageTooLong { .. } => 413,
             ConnectionError::AnswerTooLong { .. } => 500,

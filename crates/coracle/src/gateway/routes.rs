@@ -3,16 +3,17 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use futures_util::stream;
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Body as _, Bytes, Incoming};
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Body as _, Bytes, Frame, Incoming};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::access::Caller;
-use super::calls::{Kind, UNIT_BYTES};
+use super::budget::{PART_BYTES, parts};
+use super::calls::{Kind, Room};
 use super::problem::Problem;
 use super::server::{LINGER, Peer};
 use super::{Shared, events, socket};
@@ -34,6 +35,9 @@ pub(super) async fn respond(peer: &Arc<Peer>, mut request: Request) -> Response 
         405 => set(&mut response, header::ALLOW, methods(request.uri().path()).unwrap_or("")),
         429 | 503 => set(&mut response, header::RETRY_AFTER, "1"),
         _ => {}
+    }
+    if peer.is_surplus() {
+        set(&mut response, header::CONNECTION, "close");
     }
     if let Some(origin) = origin {
         response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -80,16 +84,16 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
     if !allowed.split(", ").any(|method| request.method() == method) {
         return Err(Problem::new(405, format!("{path} takes {allowed}")));
     }
-    let caller = |token: Option<String>| {
+    let authenticate = |token: Option<String>| {
         shared.authenticate(headers, token.as_deref(), peer.certified.as_ref())
     };
+    let caller = |token| authenticate(token).and_then(|it| peer.admit(&it).map(|()| it));
     match path {
         "/health" if shared.cluster.borrow().trouble.is_some() => Err(shared.unavailable()),
         "/health" => Ok(whole(200, JSON, "{\"status\":200}\n")),
         "/openapi.json" => Ok(whole(200, JSON, include_str!("openapi.json"))),
-        "/metrics" => {
-            caller(None).map(|_| whole(200, "text/plain; version=0.0.4", shared.metrics_text()))
-        }
+        "/metrics" => authenticate(None)
+            .map(|_| whole(200, "text/plain; version=0.0.4", shared.metrics_text())),
         // Browsers cannot set headers for these two.
         "/socket" => socket::upgrade(peer, caller(parameter(request, "access_token"))?, request),
         "/feed" => {
@@ -136,25 +140,27 @@ async fn call(
 ) -> Result<Response, Problem> {
     let slow =
         |_| Problem::new(408, format!("the body has not arrived within {:?}", shared.timeout));
-    let (bytes, permit) =
+    let (bytes, room) =
         timeout(shared.timeout, read(shared, caller, body)).await.map_err(slow)??;
-    let call = shared.start((caller, permit), kind, &bytes).await?;
-    let (is_typed, mut answer) = (call.is_typed, shared.finish(call).await?);
+    let call = shared.start((caller, room), kind, &bytes, Instant::now()).await?;
+    drop(bytes);
+    let (is_typed, (mut answer, memory)) = (call.is_typed, shared.finish(call).await?);
     // The binary codecs begin with a control character.
     if is_typed && answer.first().is_some_and(u8::is_ascii_graphic) {
+        answer.reserve_exact(1);
         answer.push(b'\n');
-        return Ok(whole(200, JSON, answer));
+        return Ok(whole(200, JSON, memory.attach(answer)));
     }
-    Ok(whole(200, "application/octet-stream", answer))
+    Ok(whole(200, "application/octet-stream", memory.attach(answer)))
 }
 
 async fn read(
     shared: &Shared,
     caller: &Caller,
     body: &mut Incoming,
-) -> Result<(Vec<u8>, OwnedSemaphorePermit), Problem> {
-    let (mut bytes, mut permit, max) =
-        (Vec::new(), shared.reserve(caller, 1)?, shared.options.max_body);
+) -> Result<(Vec<u8>, Room), Problem> {
+    let (mut bytes, mut room, max) =
+        (Vec::new(), shared.find_room(caller, 0)?, shared.options.max_body);
     loop {
         let length = body.size_hint().lower().saturating_add(bytes.len() as u64);
         if length > max as u64 {
@@ -163,17 +169,23 @@ async fn read(
                 format!("a body of {length} bytes exceeds the limit of {max}"),
             ));
         }
-        if let units @ 1.. = 1 + bytes.len() / UNIT_BYTES - permit.num_permits() {
-            permit.merge(shared.reserve(caller, units)?);
-        }
-        let Some(frame) = body.frame().await else { return Ok((bytes, permit)) };
+        shared.widen(&mut room, caller, bytes.len())?;
+        let Some(frame) = body.frame().await else { return Ok((bytes, room)) };
         let frame = frame.map_err(|error| Problem::new(400, error.to_string()))?;
         bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| &data[..]));
     }
 }
 
 pub(super) fn whole(status: u16, media_type: &'static str, body: impl Into<Bytes>) -> Response {
-    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
+    let body: Bytes = body.into();
+    let mut response = if body.len() <= PART_BYTES {
+        Response::new(Full::new(body).boxed_unsync())
+    } else {
+        let (length, frames) = (body.len(), parts(body).map(|part| Ok(Frame::data(part))));
+        let mut response = Response::new(StreamBody::new(stream::iter(frames)).boxed_unsync());
+        response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+        response
+    };
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     set(&mut response, header::CONTENT_TYPE, media_type);
     set(&mut response, header::X_CONTENT_TYPE_OPTIONS, "nosniff");

@@ -3,24 +3,27 @@
 use std::convert::Infallible;
 use std::net::ToSocketAddrs as _;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
+use super::access::Caller;
+use super::budget::Lease;
 use super::problem::Problem;
-use super::{GatewayOptions, Shared, routes, tls};
+use super::{GatewayOptions, Shared, lock, routes, tls};
 
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const BACKLOG: i32 = 4096;
-/// This many connections at a time are told that there are too many. Further ones are closed.
-const REFUSALS_MAX: usize = 64;
+/// This many connections beyond the limit get one response: health, metrics or a refusal. Further
+/// ones are closed.
+const SURPLUS_MAX: usize = 64;
 /// For how long the rest of a refused request is read. A socket that is closed with unread bytes
 /// resets its connection, and the peer may then lose the refusal.
 pub(super) const LINGER: Duration = Duration::from_millis(500);
@@ -31,8 +34,44 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// One connection, for as long as HTTP or a WebSocket uses it.
 pub(super) struct Peer {
     pub(super) shared: Arc<Shared>,
-    pub(super) certified: Option<Arc<str>>,
+    pub(super) certified: Option<Caller>,
+    seat: Mutex<Seat>,
     _permit: OwnedSemaphorePermit,
+}
+
+/// For whom a connection counts.
+enum Seat {
+    Unnamed,
+    /// The caller of its last request.
+    Taken(Lease),
+    /// It is beyond a limit, and ends after one response.
+    Surplus,
+}
+
+impl Peer {
+    fn new(shared: &Arc<Shared>, seat: Seat, permit: OwnedSemaphorePermit) -> Self {
+        Self { shared: Arc::clone(shared), certified: None, seat: seat.into(), _permit: permit }
+    }
+
+    pub(super) fn is_surplus(&self) -> bool {
+        matches!(*lock(&self.seat), Seat::Surplus)
+    }
+
+    /// Counts this connection for `caller`. Health checks and metrics need no seat.
+    pub(super) fn admit(&self, caller: &Caller) -> Result<(), Problem> {
+        let (shared, mut seat) = (&self.shared, lock(&self.seat));
+        match &*seat {
+            Seat::Taken(lease) if lease.caller == caller.name => Ok(()),
+            Seat::Surplus => Err(shared.seats.exhausted()),
+            Seat::Taken(_) | Seat::Unnamed => {
+                *seat = Seat::Surplus;
+                let lease = shared.seats.lease(&caller.name, 1);
+                *seat =
+                    Seat::Taken(lease.inspect_err(|_| shared.metrics.refused_connections.add(1))?);
+                Ok(())
+            }
+        }
+    }
 }
 
 pub(super) fn bind(options: &GatewayOptions) -> Result<std::net::TcpListener, String> {
@@ -52,8 +91,7 @@ pub(super) fn bind(options: &GatewayOptions) -> Result<std::net::TcpListener, St
 }
 
 pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
-    let (mut draining, refusals) =
-        (pin!(shared.draining()), Arc::new(Semaphore::new(REFUSALS_MAX)));
+    let (mut draining, surplus) = (pin!(shared.draining()), Arc::new(Semaphore::new(SURPLUS_MAX)));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -65,16 +103,13 @@ pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
             continue;
         };
         if let Ok(permit) = Arc::clone(&shared.connections).try_acquire_owned() {
-            tokio::spawn(serve(
-                Peer { shared: Arc::clone(shared), certified: None, _permit: permit },
-                socket,
-            ));
+            tokio::spawn(serve(Peer::new(shared, Seat::Unnamed, permit), socket));
             continue;
         }
         shared.metrics.refused_connections.add(1);
-        if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
-            let peer = Peer { shared: Arc::clone(shared), certified: None, _permit: permit };
-            tokio::spawn(timeout(2 * LINGER, refuse(peer, socket)));
+        if let Ok(permit) = Arc::clone(&surplus).try_acquire_owned() {
+            let peer = Peer::new(shared, Seat::Surplus, permit);
+            tokio::spawn(timeout(2 * LINGER, serve(peer, socket)));
         }
     }
     drop(listener);
@@ -91,7 +126,7 @@ async fn open(peer: &mut Peer, socket: TcpStream) -> Option<Box<dyn Stream>> {
     let stream =
         timeout(peer.shared.timeout, Box::pin(acceptor.accept(socket))).await.ok()?.ok()?;
     peer.certified =
-        stream.get_ref().1.peer_certificates().and_then(|it| tls::name_in(it.first()?));
+        stream.get_ref().1.peer_certificates().and_then(|it| tls::caller_in(it.first()?));
     Some(Box::new(stream))
 }
 
@@ -122,20 +157,4 @@ async fn serve(mut peer: Peer, socket: TcpStream) {
     if result.is_err_and(|error| !error.is_incomplete_message()) {
         shared.metrics.failed_connections.add(1);
     }
-}
-
-async fn refuse(mut peer: Peer, socket: TcpStream) -> Option<()> {
-    let mut stream = open(&mut peer, socket).await?;
-    let max = peer.shared.options.max_connections;
-    let body =
-        Problem::new(503, format!("the gateway has reached its limit of {max} connections")).json();
-    let response = format!(
-        "HTTP/1.1 503 Service Unavailable\r\nretry-after: 1\r\nconnection: close\r\n\
-         content-type: application/problem+json\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(response.as_bytes()).await.ok()?;
-    stream.shutdown().await.ok()?;
-    while stream.read(&mut [0; 1024]).await.ok()? > 0 {}
-    Some(())
 }

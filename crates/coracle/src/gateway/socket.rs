@@ -4,41 +4,75 @@
 //! to the gateway:   ID request [KEY] \n BODY     or     ID query \n BODY
 //! from the gateway: ID STATUS \n BODY
 //! ```
+//!
+//! Reading, calling and writing do not wait for each other. So the time of a call counts from its
+//! arrival, and its answer counts as memory even while the peer reads nothing.
 
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 
-use futures_util::stream::{SplitSink, SplitStream};
+use futures_util::stream::{self, SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::Bytes;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::{Instant, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::Shared;
 use super::access::Caller;
-use super::calls::{Call, Kind, UNIT_BYTES};
+use super::budget::{Lease, PART_BYTES};
+use super::calls::{Call, Kind, Room};
+use super::metered::{Meter, Metered};
 use super::problem::Problem;
 use super::routes::{Request, Response};
 use super::server::{LINGER, Peer};
 
 /// The gateway reads no more from a socket while this many of its calls are unanswered.
 const IN_FLIGHT_MAX: usize = 1024;
+/// A refused call has no lease, so it counts as this many.
+const REFUSAL_WEIGHT: u32 = 16;
 const ID_LENGTH_MAX: usize = 64;
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+type Socket<'a> = WebSocketStream<Metered<'a, TokioIo<Upgraded>>>;
 
-enum Outgoing {
-    Answer { id: Vec<u8>, is_text: bool, call: Result<Call, Problem> },
+/// What the peer gets next: the answer to a call in some stage, or a control frame.
+enum Item<Stage> {
+    Call(Head, Result<Stage, Problem>),
     Control(Message),
+}
+
+struct Head {
+    id: Vec<u8>,
+    is_text: bool,
+    weight: u32,
+}
+
+struct Arrived {
+    /// `None` for a query.
+    key: Option<Bytes>,
+    body: Bytes,
+    room: Room,
+    at: Instant,
+}
+
+type Answered = (Vec<u8>, Lease);
+
+struct Calls<'a> {
+    shared: &'a Shared,
+    caller: Caller,
+    meter: Meter,
+    /// Limits the calls in all stages together.
+    places: Semaphore,
 }
 
 pub(super) fn upgrade(
@@ -48,117 +82,178 @@ pub(super) fn upgrade(
 ) -> Result<Response, Problem> {
     let response = create_response_with_body(request, UnsyncBoxBody::default);
     let response = response.map_err(|error| Problem::new(400, error.to_string()))?;
+    let memory = peer.shared.memory.lease(&caller.name, 0)?;
     let (peer, upgrading) = (Arc::clone(peer), hyper::upgrade::on(request));
     tokio::spawn(async move {
-        let (shared, max) = (&peer.shared, Some(peer.shared.options.max_body));
+        let (shared, max) = (&*peer.shared, Some(peer.shared.options.max_body));
         let config =
-            WebSocketConfig::default().read_buffer_size(8 << 10).write_buffer_size(32 << 10);
+            WebSocketConfig::default().read_buffer_size(8 << 10).write_buffer_size(PART_BYTES);
         let config = Some(config.max_message_size(max).max_frame_size(max));
+        let places = Semaphore::new(IN_FLIGHT_MAX);
+        let calls = Calls { shared, caller, meter: Meter::default(), places };
         let stream = TokioIo::new(upgrading.await.ok()?);
+        let stream = Metered { stream, memory, meter: &calls.meter };
         let (sink, mut source) =
             Socket::from_raw_socket(stream, Role::Server, config).await.split();
-        let (queue, queued) = mpsc::channel(IN_FLIGHT_MAX);
-        tokio::join!(read(shared, &caller, &mut source, queue), write(shared, sink, queued));
+        let ((arrivals, arrived), (answers, answered)) = (unbounded_channel(), unbounded_channel());
+        let write = async {
+            calls.write(sink, answered).await;
+            calls.places.close();
+        };
+        tokio::join!(calls.read(&mut source, arrivals), calls.call(arrived, answers), write);
         timeout(LINGER, async { while let Some(Ok(_)) = source.next().await {} }).await.ok()
     });
     Ok(response)
 }
 
-async fn read(
-    shared: &Shared,
-    caller: &Caller,
-    source: &mut SplitStream<Socket>,
-    queue: mpsc::Sender<Outgoing>,
-) -> Option<()> {
-    let (mut draining, mut is_pinged) = (pin!(shared.draining()), false);
-    let (code, reason) = loop {
-        let next = tokio::select! {
-            biased;
-            () = &mut draining => break (CloseCode::Away, "the gateway ends"),
-            next = timeout(shared.idle_timeout / 2, source.next()) => next,
+impl Calls<'_> {
+    async fn read(
+        &self,
+        source: &mut SplitStream<Socket<'_>>,
+        queue: UnboundedSender<Item<Arrived>>,
+    ) -> Option<()> {
+        let shared = self.shared;
+        let (mut draining, mut is_pinged) = (pin!(shared.draining()), false);
+        let (code, reason) = loop {
+            let next = tokio::select! {
+                biased;
+                () = &mut draining => break (CloseCode::Away, "the gateway ends"),
+                next = timeout(shared.idle_timeout / 2, source.next()) => next,
+            };
+            let was_pinged = std::mem::replace(&mut is_pinged, next.is_err());
+            if let Err(cause) = shared.check_proof(&self.caller) {
+                break (CloseCode::Policy, cause);
+            }
+            let item = match next {
+                Err(_) if was_pinged => break (CloseCode::Policy, "no answer to a ping"),
+                Err(_) => Item::Control(Message::Ping("".into())),
+                Ok(Some(Ok(message @ (Message::Text(_) | Message::Binary(_))))) => {
+                    let (head, call) = self.accept(message.is_text(), &message.into_data());
+                    self.places.acquire_many(head.weight).await.ok()?.forget();
+                    Item::Call(head, call)
+                }
+                Ok(Some(Ok(control))) => {
+                    self.meter.on_control(control.len());
+                    continue;
+                }
+                Ok(Some(Err(Error::Capacity(_)))) => {
+                    break (CloseCode::Size, "the message exceeds max.body");
+                }
+                Ok(Some(Err(Error::Io(error)))) if error.kind() == ErrorKind::OutOfMemory => {
+                    break (CloseCode::Again, "the message finds no room within max.memory");
+                }
+                Ok(Some(Err(_))) => break (CloseCode::Protocol, "invalid frame"),
+                Ok(None) => return None,
+            };
+            queue.send(item).ok()?;
         };
-        let was_pinged = std::mem::replace(&mut is_pinged, next.is_err());
-        let outgoing = match next {
-            Err(_) if was_pinged => break (CloseCode::Policy, "no answer to a ping"),
-            _ if shared.check_token(caller).is_err() => {
-                break (CloseCode::Policy, "the token was removed");
-            }
-            Err(_) => Outgoing::Control(Message::Ping("".into())),
-            Ok(Some(Ok(message @ (Message::Text(_) | Message::Binary(_))))) => {
-                start(shared, caller, message.is_text(), &message.into_data()).await
-            }
-            Ok(Some(Ok(_))) => continue,
-            Ok(Some(Err(Error::Capacity(_)))) => {
-                break (CloseCode::Size, "the message exceeds max.body");
-            }
-            Ok(Some(Err(_))) => break (CloseCode::Protocol, "invalid frame"),
-            Ok(None) => return None,
-        };
-        queue.send(outgoing).await.ok()?;
-    };
-    shared.metrics.failed_connections.add(u64::from(code != CloseCode::Away));
-    let close = Message::Close(Some(CloseFrame { code, reason: reason.into() }));
-    queue.send(Outgoing::Control(close)).await.ok()
-}
+        shared.metrics.failed_connections.add(u64::from(code != CloseCode::Away));
+        let close = Message::Close(Some(CloseFrame { code, reason: reason.into() }));
+        queue.send(Item::Control(close)).ok()
+    }
 
-async fn start(shared: &Shared, caller: &Caller, is_text: bool, message: &[u8]) -> Outgoing {
-    let mut parts = message.splitn(2, |byte| *byte == b'\n');
-    let [line, body] = [(); 2].map(|()| parts.next().unwrap_or_default());
-    let mut words = line.trim_ascii().splitn(3, |byte| *byte == b' ');
-    let [id, verb, key] = [(); 3].map(|()| words.next().unwrap_or_default());
-    let call = async {
-        let kind = match (id.len(), verb, key) {
-            (1..=ID_LENGTH_MAX, b"request", key) => Kind::Request(key),
-            (1..=ID_LENGTH_MAX, b"query", []) => Kind::Query,
-            _ => {
-                return Err(Problem::new(
-                    400,
-                    "expected the line `ID request [KEY]` or `ID query`",
-                ));
-            }
+    fn accept(&self, is_text: bool, message: &Bytes) -> (Head, Result<Arrived, Problem>) {
+        self.meter.on_message();
+        let mut parts = message.splitn(2, |byte| *byte == b'\n');
+        let [line, body] = [(); 2].map(|()| parts.next().unwrap_or_default());
+        let mut words = line.trim_ascii().splitn(3, |byte| *byte == b' ');
+        let [id, verb, key] = [(); 3].map(|()| words.next().unwrap_or_default());
+        let key = match (id.len(), verb, key) {
+            (1..=ID_LENGTH_MAX, b"request", key) => Ok(Some(message.slice_ref(key))),
+            (1..=ID_LENGTH_MAX, b"query", []) => Ok(None),
+            _ => Err(Problem::new(400, "expected the line `ID request [KEY]` or `ID query`")),
         };
-        shared
-            .start((caller, shared.reserve(caller, 1 + body.len() / UNIT_BYTES)?), kind, body)
-            .await
-    };
-    Outgoing::Answer { id: id[..id.len().min(ID_LENGTH_MAX)].to_vec(), is_text, call: call.await }
-}
+        let call = key.and_then(|key| {
+            let room = self.shared.find_room(&self.caller, message.len())?;
+            Ok(Arrived { key, body: message.slice_ref(body), room, at: Instant::now() })
+        });
+        let weight = if call.is_ok() { 1 } else { REFUSAL_WEIGHT };
+        (Head { id: id[..id.len().min(ID_LENGTH_MAX)].to_vec(), is_text, weight }, call)
+    }
 
-async fn write(
-    shared: &Shared,
-    mut sink: SplitSink<Socket, Message>,
-    mut queued: mpsc::Receiver<Outgoing>,
-) -> Option<()> {
-    loop {
-        let mut next = pin!(async { Some(finish(shared, queued.recv().await?).await) });
-        // Answers that are ready together share a system call.
-        let mut message = std::future::poll_fn(|it| Poll::Ready(next.as_mut().poll(it))).await;
-        if !matches!(message, Poll::Ready(Some(_))) {
-            sink.flush().await.ok()?;
+    /// Starts the calls in order, and waits for all their answers at once.
+    async fn call(
+        &self,
+        mut arrived: UnboundedReceiver<Item<Arrived>>,
+        answers: UnboundedSender<Item<Answered>>,
+    ) -> Option<()> {
+        let started = stream::poll_fn(|it| arrived.poll_recv(it)).then(|item| self.start(item));
+        let mut finished = started.map(|item| self.finish(item)).buffered(IN_FLIGHT_MAX).boxed();
+        loop {
+            answers.send(finished.next().await?).ok()?;
         }
-        if message.is_pending() {
-            message = Poll::Ready(next.await);
+    }
+
+    async fn start(&self, item: Item<Arrived>) -> Item<Call> {
+        match item {
+            Item::Call(head, Ok(Arrived { key, body, room, at })) => {
+                let kind = key.as_deref().map_or(Kind::Query, Kind::Request);
+                Item::Call(head, self.shared.start((&self.caller, room), kind, &body, at).await)
+            }
+            Item::Call(head, Err(problem)) => Item::Call(head, Err(problem)),
+            Item::Control(message) => Item::Control(message),
         }
-        let Poll::Ready(Some(message)) = message else { return None };
-        sink.feed(message).await.ok()?;
+    }
+
+    async fn finish(&self, item: Item<Call>) -> Item<Answered> {
+        match item {
+            Item::Call(head, Ok(call)) => Item::Call(head, self.shared.finish(call).await),
+            Item::Call(head, Err(problem)) => Item::Call(head, Err(problem)),
+            Item::Control(message) => Item::Control(message),
+        }
+    }
+
+    async fn write(
+        &self,
+        mut sink: SplitSink<Socket<'_>, Message>,
+        mut answered: UnboundedReceiver<Item<Answered>>,
+    ) -> Option<()> {
+        loop {
+            // Answers that are ready together share a system call.
+            if answered.is_empty() {
+                sink.flush().await.ok()?;
+            }
+            let (message, _memory) = match answered.recv().await? {
+                Item::Control(message) => (message, None),
+                Item::Call(head, result) => self.encode(head, result),
+            };
+            if message.len() <= PART_BYTES {
+                sink.feed(message).await.ok()?;
+            } else {
+                sink.flush().await.ok()?;
+                self.meter.insert(frame_of(message)?);
+                sink.flush().await.ok()?;
+            }
+        }
+    }
+
+    fn encode(&self, head: Head, result: Result<Answered, Problem>) -> (Message, Option<Lease>) {
+        let Head { id: mut bytes, is_text, weight } = head;
+        self.places.add_permits(weight as usize);
+        let (status, body, memory) = match result {
+            Ok((answer, memory)) => (200, answer, Some(memory)),
+            Err(problem) => (problem.status, problem.json().into(), None),
+        };
+        self.shared.metrics.on_response(status);
+        bytes.reserve(body.len() + 5);
+        let _ = writeln!(bytes, " {status}");
+        bytes.extend(body);
+        let message = match is_text {
+            true => {
+                String::from_utf8(bytes).map_or_else(|it| it.into_bytes().into(), Message::from)
+            }
+            false => bytes.into(),
+        };
+        (message, memory)
     }
 }
 
-async fn finish(shared: &Shared, outgoing: Outgoing) -> Message {
-    let (mut bytes, is_text, result) = match outgoing {
-        Outgoing::Control(message) => return message,
-        Outgoing::Answer { id, is_text, call } => {
-            (id, is_text, async { shared.finish(call?).await }.await)
-        }
-    };
-    let (status, body) =
-        result.map_or_else(|it| (it.status, it.json().into()), |answer| (200, answer));
-    shared.metrics.on_response(status);
-    bytes.reserve(body.len() + 5);
-    let _ = writeln!(bytes, " {status}");
-    bytes.extend(body);
-    match is_text {
-        true => String::from_utf8(bytes).map_or_else(|it| it.into_bytes().into(), Message::from),
-        false => bytes.into(),
-    }
+/// One frame, because simple clients do not join fragments.
+fn frame_of(message: Message) -> Option<Bytes> {
+    let opcode = OpCode::Data(if message.is_text() { Data::Text } else { Data::Binary });
+    let (header, payload) = (FrameHeader { opcode, ..FrameHeader::default() }, message.into_data());
+    let mut frame = Vec::with_capacity(header.len(payload.len() as u64) + payload.len());
+    header.format(payload.len() as u64, &mut frame).ok()?;
+    frame.extend_from_slice(&payload);
+    Some(frame.into())
 }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
 use x509_cert::der::Decode as _;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
+
+use super::access::{Caller, Proof, is_name};
 
 /// A path, and the text there.
 type File = (String, String);
@@ -40,7 +42,13 @@ pub(super) fn acceptor(
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = builder
         .and_then(|it| it.with_client_cert_verifier(verifier).with_single_cert(chain, private));
-    Ok(Arc::new(config.map_err(at(key))?).into())
+    let mut config = config.map_err(at(key))?;
+    // A resumed session keeps its certificates, and nothing would check them again.
+    if authorities.is_some() {
+        (config.session_storage, config.send_tls13_tickets) =
+            (Arc::new(NoServerSessionStorage {}), 0);
+    }
+    Ok(Arc::new(config).into())
 }
 
 fn certificates(file: &File) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -53,7 +61,7 @@ fn at<E: Display>((path, _): &File) -> impl Fn(E) -> String {
 }
 
 /// The common name of a verified certificate, or else its first DNS name, URI or mail address.
-pub(super) fn name_in(certificate: &[u8]) -> Option<Arc<str>> {
+pub(super) fn caller_in(certificate: &[u8]) -> Option<Caller> {
     let content = x509_cert::Certificate::from_der(certificate).ok()?.tbs_certificate;
     let attributes = content.subject.0.iter().flat_map(|it| it.0.iter());
     let name: Arc<str> = match attributes.rev().find(|it| it.oid == COMMON_NAME) {
@@ -65,5 +73,7 @@ pub(super) fn name_in(certificate: &[u8]) -> Option<Arc<str>> {
             _ => None,
         })?,
     };
-    super::access::is_name(&name).then_some(name)
+    let proof =
+        Proof::Certificate { expiry_s: content.validity.not_after.to_unix_duration().as_secs() };
+    is_name(&name).then_some(Caller { name, proof })
 }

@@ -31,6 +31,8 @@ runtime::config! {
         max_body: usize = 1 << 20, "coracle.gateway.max.body";
         /// Unanswered requests of one caller. Each full 16 KiB of a body count as another one.
         max_in_flight: usize = 4096, "coracle.gateway.max.in.flight";
+        /// Bytes of the bodies, answers and events that the gateway holds for all callers.
+        max_memory: usize = 128 << 20, "coracle.gateway.max.memory";
         /// Time for a TLS handshake, for a body, for the cluster's answer, for a peer that reads
         /// nothing, and for draining.
         timeout: Nanos = Nanos::from_secs(10), "coracle.gateway.timeout";
