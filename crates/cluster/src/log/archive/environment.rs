@@ -49,6 +49,7 @@ pub(crate) fn take_response<T: FromAnswer>(
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     at: Nanos,
+    timeout: Nanos,
     missing_event: &'static str,
 }
 
@@ -56,7 +57,11 @@ impl Deadline {
     /// The event must happen within [`EVENT_TIMEOUT`] from now. `missing_event` is a clause for the
     /// error, such as "recording did not begin".
     pub(crate) fn new(now: Now, missing_event: &'static str) -> Self {
-        Self { at: now.mono + EVENT_TIMEOUT, missing_event }
+        Self::within(EVENT_TIMEOUT, now, missing_event)
+    }
+
+    pub(crate) fn within(timeout: Nanos, now: Now, missing_event: &'static str) -> Self {
+        Self { at: now.mono + timeout, timeout, missing_event }
     }
 
     pub(crate) const fn at(self) -> Nanos {
@@ -67,7 +72,7 @@ impl Deadline {
         if now.mono < self.at {
             Ok(())
         } else {
-            Err(LogFault::Late { what: self.missing_event, waited: EVENT_TIMEOUT })
+            Err(LogFault::Late { what: self.missing_event, waited: self.timeout })
         }
     }
 }

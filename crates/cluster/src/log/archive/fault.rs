@@ -59,6 +59,11 @@ impl LogFault {
         )
     }
 
+    /// Whether the archive has a request, and has not answered it in time. It may wait for syncs.
+    pub(super) const fn is_unanswered(&self) -> bool {
+        matches!(self, Self::Request(RequestError::Timeout { was_sent: true, .. }))
+    }
+
     #[deprecated(note = "renamed to is_fatal")]
     #[doc(hidden)]
     #[must_use]

@@ -141,7 +141,12 @@ impl Leave {
             },
             State::Stop(request, session_id, id) => {
                 let (id, session_id) = (*id, *session_id);
-                environment.take_response(*request)?.map(|_| match id {
+                let answer = match environment.take_response(*request) {
+                    // The description will show whether the recording has stopped.
+                    Err(fault) if fault.is_unanswered() && id.is_some() => Some(true),
+                    answer => answer?,
+                };
+                answer.map(|_| match id {
                     Some(_) => describe(environment, id, now),
                     None => find(environment, session_id),
                 })

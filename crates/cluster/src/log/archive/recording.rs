@@ -260,9 +260,13 @@ enum DescriptionState {
 }
 
 impl DescriptionQuery {
+    /// The end of a recording takes several syncs, and a member that never learns of it has to end.
+    /// Until then it is only stalled.
+    const TIMEOUT: Nanos = Nanos::from_secs(60);
+
     pub(super) fn new(environment: &mut Environment, recording_id: RecordingId, now: Now) -> Self {
         let state = DescriptionState::Requested(environment.archive.list_recording(recording_id.0));
-        let deadline = Deadline::new(now, "recording did not stop");
+        let deadline = Deadline::within(Self::TIMEOUT, now, "recording did not stop");
         Self { recording_id, state, pause: FIRST_PAUSE, deadline }
     }
 
@@ -278,13 +282,17 @@ impl DescriptionQuery {
                 let request = environment.archive.list_recording(self.recording_id.0);
                 self.state = DescriptionState::Requested(request);
             }
-            DescriptionState::Requested(request) => match environment.take_response(*request)? {
-                None => {}
-                Some(None) => return Err(LogFault::NoRecording),
-                Some(Some(recording)) => {
-                    if let Some(position) = recording.stop_position {
-                        return Ok(Some((recording, position)));
-                    }
+            DescriptionState::Requested(request) => match environment.take_response(*request) {
+                Ok(None) => {}
+                Ok(Some(None)) => return Err(LogFault::NoRecording),
+                Ok(Some(Some(recording @ Recording { stop_position: Some(position), .. }))) => {
+                    return Ok(Some((recording, position)));
+                }
+                Err(fault) if fault.is_fatal() || self.deadline.at() <= now.mono => {
+                    return Err(fault);
+                }
+                // The request may time out, and the next one is refused while that one still runs.
+                Ok(Some(Some(_))) | Err(_) => {
                     self.deadline.check(now)?;
                     self.state = DescriptionState::RetryAt(now.mono + self.pause);
                     self.pause = (self.pause + self.pause).min(POLL_INTERVAL);
