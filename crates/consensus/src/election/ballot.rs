@@ -257,15 +257,7 @@ impl CandidateBallot {
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
         let (term, quorum) = (ctx.votes.candidate(), ctx.config.quorum());
         let is_elected = is_elected(ctx);
-        // The canvass after a start has waited for an absent member already.
-        let is_absent = |id| {
-            ctx.history.is_node_start
-                && ctx
-                    .members
-                    .get(id)
-                    .is_some_and(|it| it.last_report_at.is_none() && it.vote.is_none())
-        };
-        let is_awaited = |id| ctx.is_awaited(id) && (id == ctx.id() || !is_absent(id));
+        let is_awaited = |id| ctx.is_awaited(id) && !ctx.is_absent_since_start(id);
         if is_elected && ctx.members.is_unanimous_leader(term, is_awaited, quorum) {
             return leader::win(ctx);
         }

@@ -94,6 +94,15 @@ impl Context {
         self.rank_of(member) > self.progress.rank && self.progress.follows(ProgressRule::StandAside)
     }
 
+    /// Whether the canvass after the start has waited for a member in vain, so that the ballot need
+    /// not wait again. Like all rules of progress, this applies only if the agent observes it.
+    pub(crate) fn is_absent_since_start(&self, member: MemberId) -> bool {
+        let is_unheard = |it: &Member| it.last_report_at.is_none() && it.vote.is_none();
+        self.progress.observed_at.is_some()
+            && self.history.is_node_start
+            && self.peers().any(|it| it.id == member && is_unheard(it))
+    }
+
     fn is_outranked_by(&self, member: MemberId) -> bool {
         self.rank_of(member) < self.progress.rank && self.progress.follows(ProgressRule::StandAside)
     }

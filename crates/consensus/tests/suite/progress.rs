@@ -389,6 +389,7 @@ fn the_first_ballot_after_a_start_does_not_wait_for_an_absent_member_again() {
     let mut bench = member(3, &recovery);
     bench.receive(canvass(ONE, 0, 96));
     (0..2).for_each(|_| bench.tick(1_000));
+    bench.core.observe_progress(&Observation::default(), at(bench.ms));
     bench.receive(vote(ONE, term(1)));
     bench.tick(1);
     assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
