@@ -76,8 +76,9 @@ def test_one_name_leaves_connections_and_memory_to_others(lab: Lab) -> None:
         assert deaf.recv(999)[9:12] == b"101"
         for _ in range(50):
             deaf.sendall(b"\x82\xff" + len(message).to_bytes(8) + bytes(4) + message)
-            assert http.post(f"{url}/request", content=message, headers=bearer("ann")).is_success
+            assert http.post(f"{url}/request", headers=bearer("ann")).is_success
         until(lambda: 8 << 20 < metric(url, "gateway_memory_bytes") <= 12 << 20)
+        assert http.post(f"{url}/request", content=message, headers=bearer("ann")).is_success
     until(lambda: metric(url, "gateway_memory_bytes") == 0)
 
 
