@@ -94,7 +94,7 @@ impl Context {
         self.rank_of(member) > self.progress.rank && self.progress.follows(ProgressRule::StandAside)
     }
 
-    /// Whether the canvass after the start has waited for a member in vain, so that the ballot need
+    /// Whether the canvass after the start has waited for a member already, so that the ballot need
     /// not wait again. Like all rules of progress, this applies only if the agent observes it.
     pub(crate) fn is_absent_since_start(&self, member: MemberId) -> bool {
         let is_unheard = |it: &Member| it.last_report_at.is_none() && it.vote.is_none();
