@@ -182,7 +182,15 @@ impl Context {
         }
         // A member that is able and yet behind does other work: it replays, or writes a snapshot.
         let is_elsewhere = |it: &ProgressReport| has_flag(it, ABLE) && it.rank == Rank::Behind;
-        let compared = self.peers().filter(|it| !self.report_of(it.id).is_some_and(is_elsewhere));
+        // One whose disk has done no more than this one's may not even have received the rest.
+        let is_idle = |member: &Member, it: &ProgressReport| {
+            let has_no_more = member.acknowledged.is_some_and(|it| it <= self.log.recorded);
+            let is_ahead = self.log.published > self.log.recorded;
+            has_flag(it, ABLE) && cause == StallCause::Recording && has_no_more && is_ahead
+        };
+        let compared = self.peers().filter(|member| {
+            !self.report_of(member.id).is_some_and(|it| is_elsewhere(it) || is_idle(member, it))
+        });
         match compared.filter_map(|member| self.does_keep_up(member, cause)).max() {
             Some(true) => Others::KeepUp,
             Some(false) => Others::Lag,

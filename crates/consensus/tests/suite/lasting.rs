@@ -37,6 +37,11 @@ fn a_member_does_not_stand_aside_for_one_that_needs_the_vote_of_a_deaf_member() 
 }
 
 #[test]
+fn a_follower_that_has_recorded_no_more_than_the_leader_does_not_count_as_faster() {
+    assert_eq!(Run::new(107_723, None).run(), Ok(()));
+}
+
+#[test]
 fn a_leader_transfers_for_kept_out_members_although_another_follower_is_slow() {
     assert_eq!(Run::new(100_883, None).run(), Ok(()));
 }
