@@ -213,6 +213,17 @@ fn is_elected(ctx: &Context) -> bool {
         && ctx.has_shared_all_memberships()
 }
 
+/// A member with a newer log may lack only the report of this candidate to stand itself. It would
+/// have to wait for the end of a ballot that has grown with each failed election.
+fn answer_newer_member(ctx: &mut Context, input: &Input<'_>) {
+    if let Input::Peer(PeerMessage::CanvassPosition(m)) = input
+        && (m.log_leadership_term_id, m.log_position) > ctx.own_log()
+    {
+        let message = ctx.canvass_position();
+        ctx.send(m.follower_member_id, message);
+    }
+}
+
 /// Whether a leader of `term` has announced itself.
 fn announces_leader_of(input: &Input<'_>, term: LeadershipTermId) -> bool {
     matches!(input, Input::Peer(PeerMessage::NewLeadershipTerm(m)) if m.leadership_term_id == term)
@@ -249,6 +260,7 @@ impl CandidateBallot {
             _ if announces_leader_of(input, ctx.votes.candidate()) => canvass::resume(ctx, input),
             _ => {
                 canvass::on_peer_report(ctx, input);
+                answer_newer_member(ctx, input);
                 Election::CandidateBallot(self)
             }
         }
