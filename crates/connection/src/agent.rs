@@ -131,6 +131,7 @@ impl<H: Host> ConnectionAgent<H> {
     ) -> Self {
         let mut exchange = if options.is_numbered {
             Exchange::with_numbers(client_name(ports), options.window.unwrap_or(WINDOW_MAX))
+                .paced(options.window.is_none())
         } else {
             Exchange::without_numbers()
         };

@@ -12,6 +12,7 @@ use wire::numbered::{
 
 use super::mailbox::WorkerEvent;
 use super::message_queue::MessageQueue;
+use super::pace::Pace;
 use super::{ConnectionError, Received};
 
 /// Time until a message without an answer is sent again.
@@ -42,6 +43,8 @@ struct Numbering {
     /// The name by which the service knows this client.
     client: i64,
     numbered: Numbered,
+    /// `None` if the user has chosen the window.
+    pace: Option<Pace>,
     /// The replies to attachments in this leadership term: first to the session, then to the
     /// farewell.
     attachment_replies: u32,
@@ -77,12 +80,19 @@ impl Exchange {
         let numbering = Numbering {
             client,
             numbered: Numbered::new(client, window, RESEND_AFTER),
+            pace: None,
             attachment_replies: 0,
             submitted: 0,
             number_offset: 0,
             handshake: Some(Handshake::default()),
         };
         Self { numbering: Some(numbering), ..Self::without_numbers() }
+    }
+
+    /// For a connection with an automatic window.
+    pub(crate) fn paced(mut self, is_paced: bool) -> Self {
+        self.numbering.iter_mut().for_each(|it| it.pace = is_paced.then(Pace::new));
+        self
     }
 
     /// Whether the service is known to understand the messages of this exchange.
@@ -166,6 +176,7 @@ impl Messages for Exchange {
         }
         if let Some(numbering) = &mut self.numbering {
             numbering.attachment_replies = 0;
+            numbering.pace.iter_mut().for_each(Pace::on_new_leader);
             Messages::on_new_leader(&mut numbering.numbered, cluster, is_new_session);
         }
         self.events.extend(cluster.log_identity().map(WorkerEvent::LogIdentity));
@@ -201,7 +212,12 @@ impl Numbering {
         now: Nanos,
         offer: impl FnMut(&[u8]) -> bool,
     ) -> Work {
-        while unsent.front().is_some_and(|message| self.numbered.submit(message).is_ok()) {
+        self.pace.iter_mut().for_each(|it| it.on_unanswered(self.numbered.waiting(), now));
+        while let Some(message) = unsent.front()
+            && self.pace.as_mut().is_none_or(Pace::admits)
+            && self.numbered.submit(message).is_ok()
+        {
+            self.pace.iter_mut().for_each(|it| it.on_sent(message.len(), now));
             unsent.pop_front();
             self.submitted += 1;
         }

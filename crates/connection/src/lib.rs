@@ -28,6 +28,7 @@ mod media_driver;
 mod members;
 mod message_queue;
 mod options;
+mod pace;
 mod query;
 #[doc(hidden)]
 pub mod remote;
