@@ -10,12 +10,16 @@ use runtime::Nanos;
 
 /// A message weighs 1, and 1 more for this many bytes.
 const UNIT_BYTES: usize = 8 << 10;
-const FIRST_BUDGET: usize = 16;
+/// The budget rises to this at once, if the time of a single message allows it.
+const IDLE_BUDGET: usize = 16;
 /// A cluster that has become slow for a single message too may get this much. More could let
 /// several loads raise each other's budgets, since each takes the others for the cluster's delay.
 const SLOW_BUDGET_MAX: usize = 64;
 /// An answer may take this much longer than twice the time of a single message.
 const QUEUE_TIME_MAX: Nanos = Nanos::from_millis(50);
+/// A leader that takes this long for each short message may be sick. It gives way only once it lags
+/// by seconds (docs/internals/progress.md), so holding messages back would keep it in office.
+const SICK_TIME: Nanos = Nanos::from_millis(80);
 
 pub(crate) struct Pace {
     /// Of the unanswered messages, and their sum.
@@ -26,7 +30,8 @@ pub(crate) struct Pace {
     was_limiting: bool,
     timed: Option<Timed>,
     quickest: Nanos,
-    /// The time of the last message that had none in front of it.
+    /// The time of the last message that was sent alone, or of a quicker one after it. The first of
+    /// several would not do, because their answers often leave together.
     alone: Nanos,
 }
 
@@ -35,14 +40,13 @@ struct Timed {
     /// The messages up to this one, and their weight when it was sent.
     count: usize,
     weight: usize,
-    /// Whether nothing was unanswered before, until the first of them is answered.
-    is_first: bool,
+    is_alone: bool,
 }
 
 impl Pace {
     pub(crate) fn new() -> Self {
         let (weights, weight, was_limiting, timed, alone) = Default::default();
-        let (budget, quickest) = (FIRST_BUDGET, Nanos::from_secs(1));
+        let (budget, quickest) = (1, Nanos::from_secs(1));
         Self { weights, weight, budget, was_limiting, timed, quickest, alone }
     }
 
@@ -55,12 +59,13 @@ impl Pace {
 
     #[inline]
     pub(crate) fn on_sent(&mut self, length: usize, now: Nanos) {
-        let (is_first, weight) = (self.weights.is_empty(), 1 + length / UNIT_BYTES);
+        let (is_alone, weight) = (self.weights.is_empty(), 1 + length / UNIT_BYTES);
         self.weights.push_back(weight);
         self.weight += weight;
-        let timed = self.timed.get_or_insert(Timed { sent_at: now, count: 0, weight, is_first });
+        let timed = self.timed.get_or_insert(Timed { sent_at: now, count: 0, weight, is_alone });
         if timed.sent_at == now {
-            (timed.count, timed.weight) = (self.weights.len(), self.weight);
+            *timed =
+                Timed { sent_at: now, count: self.weights.len(), weight: self.weight, is_alone };
         }
     }
 
@@ -76,11 +81,9 @@ impl Pace {
         self.weight -= self.weights.drain(..answered).sum::<usize>();
         let Some(timed) = &mut self.timed else { return };
         let latency = now - timed.sent_at;
-        if std::mem::take(&mut timed.is_first) {
-            (self.alone, self.quickest) = (latency, self.quickest.min(latency));
-        }
         timed.count = timed.count.saturating_sub(answered);
-        if let Some(Timed { weight, .. }) = self.timed.take_if(|it| it.count == 0) {
+        if let Some(Timed { weight, is_alone, .. }) = self.timed.take_if(|it| it.count == 0) {
+            self.alone = if is_alone { latency } else { self.alone.min(latency) };
             self.adapt(weight, latency);
         }
     }
@@ -91,11 +94,14 @@ impl Pace {
             let time = (single + single + QUEUE_TIME_MAX).0;
             (time.saturating_mul(weight as i64) / latency.0.max(1)) as usize
         };
-        let fitting = fitting(self.quickest).max(fitting(self.alone).min(SLOW_BUDGET_MAX));
+        let may_be_sick = latency.0 / weight as i64 >= SICK_TIME.0;
+        let if_slow = if may_be_sick { SLOW_BUDGET_MAX } else { fitting(self.alone) };
+        let fitting = fitting(self.quickest).max(if_slow.min(SLOW_BUDGET_MAX));
         if fitting < weight {
             self.budget = self.budget.min(fitting.max(1));
-        } else if self.was_limiting {
-            self.budget = fitting.clamp(self.budget, 4 * self.budget);
+        } else {
+            let most = if self.was_limiting { 4 * self.budget } else { self.budget };
+            self.budget = fitting.clamp(self.budget, most.max(IDLE_BUDGET));
         }
         self.was_limiting = false;
     }
@@ -142,5 +148,21 @@ mod tests {
         let mut pace = Pace::new();
         settle(&mut pace, 100, (200, 1));
         assert_eq!(settle(&mut pace, 100, (300_000, 1)), SLOW_BUDGET_MAX);
+    }
+
+    #[test]
+    fn slow_messages_whose_answers_arrive_together_are_not_taken_for_a_slow_cluster() {
+        let (mut pace, mut now) = (Pace::new(), Nanos(0));
+        for _ in 0..10 {
+            let count = std::iter::from_fn(|| pace.admits().then(|| pace.on_sent(10, now))).count();
+            assert!(count <= 7, "{count}");
+            now = now + Nanos::from_millis(10 * count as i64);
+            pace.on_unanswered(0, now);
+        }
+    }
+
+    #[test]
+    fn a_sick_leader_gets_enough_messages_to_notice_its_lag() {
+        assert_eq!(settle(&mut Pace::new(), 100, (200, 100_000)), SLOW_BUDGET_MAX);
     }
 }
