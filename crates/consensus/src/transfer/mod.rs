@@ -70,6 +70,8 @@ pub(crate) struct Transfers {
     count: u64,
     /// The term in which this member handed over last, and when.
     last_hand_over: Option<(LeadershipTermId, Nanos)>,
+    /// The successors that this member has named while closing. If it leads again, they have lost.
+    tried: Vec<MemberId>,
     /// Up to where all services of this member have applied the log, as last reported.
     service_position: Position,
     /// When another member last sent a readiness query.
@@ -145,8 +147,9 @@ impl Transfers {
         ctx: &Context,
         attempt: &Attempt,
     ) -> Result<Option<MemberId>, TransferError> {
-        let is_candidate =
-            |id: &MemberId| attempt.requested.is_none_or(|requested| requested == *id);
+        let is_candidate = |id: &MemberId| {
+            attempt.requested.map_or_else(|| !self.tried.contains(id), |it| it == *id)
+        };
         let candidates = || ctx.members.others().filter(is_candidate);
         let is_late = attempt.deadline <= ctx.mono();
         if ctx.control.state == ModuleState::Snapshot || ctx.control.request.is_some() {
@@ -394,6 +397,7 @@ impl Consensus {
         };
         ctx.members.others().for_each(|to| transfers.send(to, message));
         transfers.count += 1;
+        transfers.tried.extend(transfers.closing.map(|_| successor));
         transfers.last_hand_over = Some((term, ctx.mono()));
         transfers.survey = Survey::new(ctx.mono());
         transfers.clients.forget();

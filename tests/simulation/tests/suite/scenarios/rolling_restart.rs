@@ -343,3 +343,16 @@ fn a_restarted_follower_comes_into_service_under_steady_load() {
     assert_eq!(cluster.transfer(leader, Some(follower)), Ok(id(follower)));
     cluster.finish_without_pause();
 }
+
+#[test]
+fn a_leader_that_shuts_down_tries_no_successor_twice() {
+    let mut cluster = TestCluster::start(14, 5, "");
+    let leader = cluster.leader();
+    let followers: Vec<_> = (0..5).filter(|it| *it != leader).collect();
+    for &other in &followers[1..] {
+        cluster.script.cut(followers[0], other);
+        cluster.script.cut(other, followers[0]);
+    }
+    assert!(cluster.close(leader) < Nanos::from_secs(3));
+    assert!(cluster.script.terms() <= 3);
+}
