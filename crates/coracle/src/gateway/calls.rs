@@ -3,30 +3,32 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 use typed::Refusal;
 use wire::numbered::envelope::{Envelope, NO_GATEWAY};
 
 use super::access::Caller;
 use super::budget::Lease;
+use super::link::Link;
 use super::problem::Problem;
+use super::quota::{Quota, UNIT_BYTES};
 use super::{Shared, lock};
-use crate::connection::{PendingAnswer, PendingQuery};
+use crate::connection::PendingAnswer;
 
-/// A long body counts as several requests.
-pub(super) const UNIT_BYTES: usize = 16 << 10;
 /// Each call leases at least this, so that a short answer always has room.
 const CALL_BYTES_MIN: usize = 1 << 10;
 
 /// The place of one call in its caller's quota and memory.
 pub(super) struct Room {
+    quota: Arc<Quota>,
     permit: OwnedSemaphorePermit,
+    turn: Option<OwnedSemaphorePermit>,
     memory: Lease,
 }
 
 #[derive(Default)]
-pub(super) struct Quotas(Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>);
+pub(super) struct Quotas(Mutex<BTreeMap<Arc<str>, Arc<Quota>>>);
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind<'a> {
@@ -37,10 +39,11 @@ pub(super) enum Kind<'a> {
 
 enum Pending {
     Request(PendingAnswer),
-    Query(PendingQuery),
+    /// Not sent yet, so that a WebSocket reads on while it waits for its turn.
+    Query(Arc<Link>, Vec<u8>),
 }
 
-/// A call that the connection has accepted.
+/// A call that waits for its answer.
 pub(super) struct Call {
     pending: Pending,
     began: Instant,
@@ -53,8 +56,10 @@ pub(super) struct Call {
 impl Shared {
     /// `length` is that of the body, as far as it has arrived.
     pub(super) fn find_room(&self, caller: &Caller, length: usize) -> Result<Room, Problem> {
-        let permit = self.reserve(caller, 1 + length / UNIT_BYTES)?;
-        Ok(Room { permit, memory: self.memory.lease(&caller.name, length.max(CALL_BYTES_MIN))? })
+        let quota = self.quota_of(caller);
+        let permit = self.reserve((caller, &quota), 1 + length / UNIT_BYTES)?;
+        let memory = self.memory.lease(&caller.name, length.max(CALL_BYTES_MIN))?;
+        Ok(Room { quota, permit, turn: None, memory })
     }
 
     pub(super) fn widen(
@@ -64,40 +69,43 @@ impl Shared {
         length: usize,
     ) -> Result<(), Problem> {
         if let units @ 1.. = 1 + length / UNIT_BYTES - room.permit.num_permits() {
-            room.permit.merge(self.reserve(caller, units)?);
+            room.permit.merge(self.reserve((caller, &room.quota), units)?);
         }
         room.memory.grow_to(length)
     }
 
-    fn reserve(&self, caller: &Caller, units: usize) -> Result<OwnedSemaphorePermit, Problem> {
-        let (mut quotas, max) = (lock(&self.quotas.0), self.options.max_in_flight);
+    fn quota_of(&self, caller: &Caller) -> Arc<Quota> {
+        let mut quotas = lock(&self.quotas.0);
         if quotas.len() > 2 * self.options.max_connections {
             quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
         }
-        let quota =
-            quotas.entry(Arc::clone(&caller.name)).or_insert_with(|| Semaphore::new(max).into());
-        let permit = Arc::clone(quota).try_acquire_many_owned(units.try_into().unwrap_or(u32::MAX));
-        permit.map_err(|_| {
-            Problem::new(
-                429,
-                format!("{} has reached the limit of {max} requests in flight", caller.name),
-            )
+        let entry = quotas.entry(Arc::clone(&caller.name));
+        Arc::clone(entry.or_insert_with(|| Quota::new(self.options.max_in_flight).into()))
+    }
+
+    fn reserve(
+        &self,
+        (caller, quota): (&Caller, &Quota),
+        units: usize,
+    ) -> Result<OwnedSemaphorePermit, Problem> {
+        let (name, max) = (&caller.name, self.options.max_in_flight);
+        let units = units.try_into().unwrap_or(u32::MAX);
+        Arc::clone(&quota.in_flight).try_acquire_many_owned(units).map_err(|_| {
+            Problem::new(429, format!("{name} has reached the limit of {max} requests in flight"))
         })
     }
 
     /// `began` is when the call arrived. After an error, nothing was sent.
     pub(super) async fn start(
         &self,
-        (caller, room): (&Caller, Room),
+        (caller, mut room): (&Caller, Room),
         kind: Kind<'_>,
         body: &[u8],
         began: Instant,
     ) -> Result<Call, Problem> {
         let link = self.link(began + self.timeout).await?;
         let pending = match kind {
-            Kind::Query => {
-                Pending::Query(link.connection.start_query(&link.wrap(caller, &[], body)?)?)
-            }
+            Kind::Query => Pending::Query(Arc::clone(&link), link.wrap(caller, &[], body)?),
             Kind::Request([_, ..]) if !link.traits.accepts_callers => {
                 let text =
                     "this service keeps no idempotency keys: it needs Deduplication::admit_from";
@@ -109,6 +117,8 @@ impl Shared {
                 return Err(Problem::new(501, text));
             }
             Kind::Request(key) => {
+                let turn = timeout_at(began + self.timeout, room.quota.request_turn(body.len()));
+                room.turn = turn.await.map_err(|_| self.unavailable())?;
                 let wrapped = link
                     .traits
                     .accepts_callers
@@ -136,7 +146,7 @@ impl Shared {
         let answer = self.await_answer(&mut call).await?;
         match (call.room.memory.grow_to(answer.len()), call.pending) {
             (Ok(()), _) => Ok((answer, call.room.memory)),
-            (Err(problem), Pending::Query(_)) => Err(problem),
+            (Err(problem), Pending::Query(..)) => Err(problem),
             (Err(Problem { detail, .. }), Pending::Request(_)) => {
                 Err(Problem::new(502, format!("executed, but the answer was dropped: {detail}")))
             }
@@ -146,7 +156,14 @@ impl Shared {
     async fn await_answer(&self, call: &mut Call) -> Result<Vec<u8>, Problem> {
         let deadline = call.began + self.timeout;
         let answer = match &mut call.pending {
-            Pending::Query(it) => timeout_at(deadline, it).await.map_err(|_| self.unavailable()),
+            Pending::Query(link, bytes) => {
+                let query = async {
+                    let pending = link.connection.start_query(&std::mem::take(bytes))?;
+                    pending.await
+                };
+                let answer = timeout_at(deadline, call.room.quota.query(query)).await;
+                answer.map_err(|_| self.unavailable())
+            }
             Pending::Request(it) => timeout_at(deadline, it).await.map_err(|_| {
                 let text = "the request may still be executed: repeat it only with its key";
                 Problem::new(504, format!("no answer within {:?}, and {text}", self.timeout))

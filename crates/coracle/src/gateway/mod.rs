@@ -13,6 +13,7 @@ mod link;
 mod metered;
 mod metrics;
 mod problem;
+mod quota;
 mod routes;
 mod server;
 mod socket;
@@ -174,7 +175,7 @@ fn check(it: &GatewayOptions) -> Result<(), String> {
     for (name, value, range) in [
         ("max.connections", it.max_connections, 1..=1 << 24),
         ("max.body", it.max_body, 1..=16 << 20),
-        ("max.in.flight", it.max_in_flight, 1 + it.max_body / calls::UNIT_BYTES..=1 << 24),
+        ("max.in.flight", it.max_in_flight, 1 + it.max_body / quota::UNIT_BYTES..=1 << 24),
         ("max.memory", it.max_memory, it.max_body.saturating_mul(8).max(16 << 20)..=usize::MAX / 4),
         ("threads", it.threads, 1..=256),
     ] {
