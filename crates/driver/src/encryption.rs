@@ -2,6 +2,7 @@
 //! its I/O, and [`keeper`] is the conductor's part.
 
 pub(crate) mod keeper;
+mod revocations;
 pub(crate) mod socket;
 
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use runtime::Nanos;
-use security::{Event, Keyring, Policy, Refusal};
+use security::{Event, Keyring, Policy, Refusal, Revocations};
 use wire::counters::table::CounterRow;
 use wire::counters::table::encryption as rows;
 use wire::sealed::{Cause, Header, Kind};
@@ -43,6 +44,8 @@ struct State {
     /// some of them.
     expiries_s: [i64; 4],
     refusals: BTreeSet<Refusal>,
+    /// What members have told since the conductor's last look.
+    learned: Revocations,
     reading: Option<keeper::Reading>,
 }
 
@@ -71,6 +74,10 @@ impl Shared {
 
     fn on_event(&self, event: Event) {
         let row = match &event {
+            Event::Revoked(keys) => {
+                self.state().learned.merge(keys);
+                return self.has_news.store(true, Relaxed);
+            }
             Event::Established => rows::HANDSHAKES,
             Event::Refused(refusal) if refusal.is_by_peer => rows::REFUSED_BY_PEERS,
             Event::Refused(refusal) => match refusal.cause {

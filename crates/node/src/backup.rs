@@ -147,7 +147,9 @@ pub(crate) fn launch_parts(
     config.check_key(false, ports, now)?;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));
-    let mut driver = driver::launch(config.driver, ports, now)?.together();
+    let mut driver = config.driver;
+    driver.encryption.remember_revocations_in(&backup.directory);
+    let mut driver = driver::launch(driver, ports, now)?.together();
     let authenticator = config.archive.access.authenticator();
     let archive = archive::launch(config.archive, archive_client, authenticator, ports, now);
     let mut archive = archive.inspect_err(|_| driver.on_close(now))?;

@@ -130,7 +130,9 @@ pub fn launch(
     let termination_timeout = config.cluster.timeouts.termination_timeout;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, module_client) = (client("archive"), client("consensus module"));
-    let mut driver = driver::launch(config.driver, ports, now)?;
+    let mut driver = config.driver;
+    driver.encryption.remember_revocations_in(&config.cluster.member.directory);
+    let mut driver = driver::launch(driver, ports, now)?;
     let mut archive = config.archive;
     // The module refuses new sessions if the free disk space is below the configured
     // `low_storage_space_threshold`. Below a quarter of this threshold, the module stops. As long

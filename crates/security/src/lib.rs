@@ -21,6 +21,7 @@ pub use keys::file::{FILE_LENGTH_MAX, KeyError, KeyFile};
 #[doc(hidden)]
 pub use {
     event::{Event, Refusal},
+    keys::revocations::Revocations,
     keys::ring::Keyring,
     links::{Links, Opened, Path, Policy},
     sealing::Sealer,

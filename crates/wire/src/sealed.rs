@@ -8,6 +8,7 @@
 //! finish                               | 16 Noise message 3 | code 16
 //! cookie     value: the cookie
 //! refusal    value: cause u8, three zeros, stream id i32
+//! revoked    only inside a sealed one  | 16 public keys of 32 bytes each
 //! ```
 //! Each side chooses an index for a session. A hello has the index of its sender, a cookie and a
 //! refusal repeat that of the datagram they answer, and the others have that of their receiver.
@@ -39,6 +40,7 @@ pub enum Kind {
     Finish,
     Cookie,
     Refusal,
+    Revoked,
 }
 
 /// Why a datagram, a key or a stream is refused.
@@ -91,9 +93,10 @@ impl Header {
     #[inline]
     #[must_use]
     pub fn decode(datagram: &[u8]) -> Option<Self> {
-        use Kind::{Cookie, Finish, Hello, Refusal, Reply, Sealed};
+        use Kind::{Cookie, Finish, Hello, Refusal, Reply, Revoked, Sealed};
         let bytes = datagram.first_chunk::<HEADER_LENGTH>()?;
-        let kind = *[Sealed, Hello, Reply, Finish, Cookie, Refusal].get(usize::from(bytes[5]))?;
+        let kinds = [Sealed, Hello, Reply, Finish, Cookie, Refusal, Revoked];
+        let kind = *kinds.get(usize::from(bytes[5]))?;
         let index = u32::from_le_bytes(*bytes.first_chunk()?);
         let value = u64::from_le_bytes(*bytes.last_chunk()?);
         (has_type(bytes) && bytes[4] == VERSION).then_some(Self { kind, index, value })

@@ -15,6 +15,9 @@ runtime::config! {
     pub struct EncryptionConfig {
         /// File of `coracle keys` with the driver's key. Changes take effect within two seconds.
         key_file: Option<PathBuf> = None, "coracle.key.file";
+        /// File in which the driver remembers revoked keys. That of a node is `revoked-keys.txt` in
+        /// its cluster directory.
+        revocations_file: Option<PathBuf> = None, "coracle.revocations.file";
         /// File with a secret for encryption without roles. With a key, it counts only in the mode
         /// `accept`.
         secret: Secret = Secret::default(), "coracle.encryption.secret.file";
@@ -41,6 +44,12 @@ impl EncryptionConfig {
             None if self.secret.is_set() => Encryption::Accept,
             None => Encryption::Off,
         }
+    }
+
+    /// For a driver that runs beside a durable directory.
+    #[doc(hidden)]
+    pub fn remember_revocations_in(&mut self, directory: &std::path::Path) {
+        self.revocations_file.get_or_insert_with(|| directory.join("revoked-keys.txt"));
     }
 
     pub(super) fn rules(&self) -> [Rule; 2] {

@@ -18,6 +18,7 @@ use security::{FILE_LENGTH_MAX, IssuedKey, KeyFile, Keyring, Policy};
 use wire::counters::table::encryption as rows;
 use wire::sealed::OVERHEAD;
 
+use super::revocations::RevocationsFile;
 use super::socket::SealedSocket;
 use super::{Shared, State};
 use crate::LaunchError;
@@ -61,6 +62,9 @@ struct Reader {
     secrets: Vec<Vec<u8>>,
     /// The content at the last reading, if that was valid.
     content: Option<Vec<u8>>,
+    revocations: Option<RevocationsFile>,
+    /// Why these were not stored, until the conductor has logged it.
+    store_failure: Option<String>,
 }
 
 impl Reader {
@@ -86,6 +90,13 @@ impl Reader {
         }
         self.content = Some(content);
         Ok(Some((key.clone(), Keyring::new(Some(&file), &self.secrets))))
+    }
+
+    fn store_revocations(&mut self, keys: &Keyring) {
+        let Some(file) = &mut self.revocations else { return };
+        self.store_failure = file.store(&*self.files, &keys.revoked).err().map(|error| {
+            format!("encryption: cannot remember revocations: {}: {error}", file.path.display())
+        });
     }
 }
 
@@ -127,19 +138,33 @@ impl KeyKeeper {
             None => (None, Keyring::new(None, &secrets)),
             Some(path) => {
                 let files = Arc::clone(&ports.files);
-                let mut reader = Reader { files, path: path.clone(), secrets, content: None };
+                let (content, revocations, store_failure) = Default::default();
+                let mut reader = Reader {
+                    files,
+                    path: path.clone(),
+                    secrets,
+                    content,
+                    revocations,
+                    store_failure,
+                };
                 let read =
                     reader.read(None, now_s).map_err(|error| LaunchError::Io { path, error });
-                let (key, keys) = read?.expect("the first content is new");
+                let (key, mut keys) = read?.expect("the first content is new");
+                if let Some(path) = config.revocations_file.clone() {
+                    let file =
+                        RevocationsFile::load(&*ports.files, path.clone(), &mut keys.revoked);
+                    reader.revocations =
+                        Some(file.map_err(|error| LaunchError::Io { path, error })?);
+                }
                 let (background, reader) = (ports.background(), Arc::new(Mutex::new(reader)));
                 (Some(WatchedFile { key, background, reader, failure: None }), keys)
             }
         };
         let accepts_clear = config.mode() == Encryption::Accept;
         let policy = Policy { accepts_clear, exempt: config.exempt_hosts.0.clone() };
-        let (tick, has_news, values, refusals) = Default::default();
+        let (tick, has_news, values, refusals, learned) = Default::default();
         let (keys, expiries_s) = (Arc::new(keys), [i64::MAX; 4]);
-        let state = Mutex::new(State { keys, now_s, expiries_s, refusals, reading: None });
+        let state = Mutex::new(State { keys, now_s, expiries_s, refusals, learned, reading: None });
         let shared = Shared { policy, clock: now.mono.0.into(), tick, has_news, values, state };
         shared.value(rows::MODE).store(config.mode() as i64, Relaxed);
         let audience = config.peers.clone().with(file.as_ref().map(|it| &it.key.identity));
@@ -154,7 +179,13 @@ impl KeyKeeper {
 
     /// Call this before clients connect: they learn from a counter that the driver has a key.
     pub(crate) fn add_counters(&mut self, proxy: &mut ClientProxy) -> Result<(), Refusal> {
-        let of_keys = [rows::KEY_VALIDITY, rows::PEER_VALIDITY, rows::RELOADS, rows::FILE_INVALID];
+        let of_keys = [
+            rows::KEY_VALIDITY,
+            rows::PEER_VALIDITY,
+            rows::RELOADS,
+            rows::FILE_INVALID,
+            rows::REVOKED_KEYS,
+        ];
         for (index, row) in rows::COUNTERS.iter().enumerate() {
             let label = match &self.file {
                 None if of_keys.contains(row) => continue,
@@ -213,7 +244,8 @@ impl KeyKeeper {
         let mut state = self.shared.state();
         self.shared.has_news.store(false, Relaxed);
         match (state.reading.take(), &mut self.file) {
-            (Some(Ok((key, keys))), Some(file)) => {
+            (Some(Ok((key, mut keys))), Some(file)) => {
+                keys.revoked.merge(&state.keys.revoked);
                 (file.key, file.failure, state.keys) = (key, None, Arc::new(keys));
                 self.shared.value(rows::RELOADS).fetch_add(1, Relaxed);
                 self.shared.tick.fetch_add(1, Relaxed);
@@ -223,6 +255,13 @@ impl KeyKeeper {
                     Some((text, file.failure.take().map_or(0, |it| it.1.saturating_add(1))));
             }
             _ => {}
+        }
+        let learned = std::mem::take(&mut state.learned);
+        if learned.count() > 0 {
+            let known = &mut Arc::make_mut(&mut state.keys).revoked;
+            let before = known.count();
+            known.merge(&learned);
+            self.shared.tick.fetch_add((known.count() > before).into(), Relaxed);
         }
         let refusals = std::mem::take(&mut state.refusals);
         drop(state);
@@ -242,15 +281,18 @@ impl KeyKeeper {
         let mut state = self.shared.state();
         state.expiries_s.rotate_right(1);
         (state.expiries_s[0], state.now_s) = (i64::MAX, now_s);
+        let keys = Arc::clone(&state.keys);
         drop(state);
         self.shared.tick.fetch_add(1, Relaxed);
         self.publish();
         let Some(file) = &mut self.file else { return };
+        let store_failure = file.reader.try_lock().ok().and_then(|mut it| it.store_failure.take());
         if Arc::strong_count(&file.reader) == 1 {
             let (reader, shared, key) =
                 (file.reader.clone(), self.shared.clone(), file.key.clone());
             file.background.run(Box::new(move || {
                 let Ok(mut reader) = reader.lock() else { return };
+                reader.store_revocations(&keys);
                 let Some(reading) = reader.read(Some(&key), now_s).transpose() else { return };
                 let path = reader.path.display();
                 let describe =
@@ -259,7 +301,8 @@ impl KeyKeeper {
                 shared.has_news.store(true, Relaxed);
             }));
         }
-        if let Some((text, 1..)) = file.failure.clone() {
+        let read_failure = file.failure.clone().filter(|it| it.1 > 0).map(|it| it.0);
+        for text in read_failure.into_iter().chain(store_failure) {
             self.log(text, proxy, now.mono);
         }
     }
@@ -280,6 +323,7 @@ impl KeyKeeper {
                 let left_ns = at_s.saturating_sub(state.now_s).saturating_mul(1_000_000_000);
                 self.shared.value(row).store(left_ns, Relaxed);
             }
+            self.shared.value(rows::REVOKED_KEYS).store(state.keys.revoked.count() as i64, Relaxed);
             self.shared.value(rows::FILE_INVALID).store(failure.is_some().into(), Relaxed);
         }
         for (index, counter) in &mut self.counters {

@@ -3,6 +3,7 @@
 pub(crate) mod authority;
 pub(crate) mod certificate;
 pub(crate) mod file;
+pub(crate) mod revocations;
 pub(crate) mod ring;
 
 /// A public or a private key, of X25519 or Ed25519.

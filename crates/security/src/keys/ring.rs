@@ -1,8 +1,7 @@
 //! [`Keyring`]: what a driver proves itself with, and whom it believes.
 
-use std::collections::BTreeSet;
-
 use ring::{hkdf, hmac};
+use runtime::identity::Role;
 use subtle::ConstantTimeEq as _;
 use wire::sealed::{Cause, HELLO_CODES, TAG_LENGTH};
 
@@ -10,13 +9,17 @@ use super::Key;
 use super::authority::IssuedKey;
 use super::certificate::{self, Certificate};
 use super::file::KeyFile;
+use super::revocations::Revocations;
 
 /// The key and the secrets of a driver.
+#[derive(Clone)]
 pub struct Keyring {
     pub(crate) private: Key,
     /// In the order of preference.
     pub(crate) realms: Vec<Realm>,
-    revoked: BTreeSet<Key>,
+    pub(crate) is_member: bool,
+    /// At first those of the key file.
+    pub revoked: Revocations,
 }
 
 /// All parties that trust one authority, or know one secret.
@@ -49,7 +52,8 @@ impl Keyring {
         Self {
             private: file.map_or_else(crate::random, |file| file.private),
             realms,
-            revoked: file.map(|file| file.revoked.clone()).unwrap_or_default(),
+            is_member: file.is_some_and(|it| it.key.identity.role() == Role::Member),
+            revoked: file.map(|file| Revocations(file.revoked.clone())).unwrap_or_default(),
         }
     }
 
@@ -61,7 +65,7 @@ impl Keyring {
     pub(crate) fn check(&self, peer: &Peer, now_s: i64) -> Result<(), Cause> {
         match &peer.key {
             _ if self.realms.iter().all(|it| it.shared_key != peer.realm) => Err(Cause::ForeignKey),
-            Some(key) if self.revoked.contains(&key.public) => Err(Cause::Revoked),
+            Some(key) if self.revoked.0.contains(&key.public) => Err(Cause::Revoked),
             Some(key) if key.expiry_s <= now_s => Err(Cause::Expired),
             _ => Ok(()),
         }

@@ -9,6 +9,7 @@
 mod clear;
 mod initiator;
 mod responder;
+mod revocations;
 #[cfg(test)]
 mod tests;
 
@@ -85,6 +86,7 @@ struct Session {
     /// Whether the peer is known to have completed the handshake.
     is_confirmed: bool,
     needs_renewal: bool,
+    told: revocations::Told,
 }
 
 impl Session {
@@ -105,6 +107,7 @@ impl Session {
             last_heard: now,
             is_confirmed: false,
             needs_renewal: false,
+            told: Default::default(),
         })
     }
 
@@ -263,8 +266,7 @@ impl Links {
         session.last_heard = now;
         let (source, sender) = (session.address, session.identity());
         if sealed::has_type(scratch) {
-            let refusal = Header::decode(scratch).and_then(Header::cause);
-            refusal.into_iter().for_each(|it| self.output.on_refused(source, it));
+            session.on_own_frame(scratch, &self.keys, &mut self.output);
         } else if !scratch.is_empty() {
             self.output.unprotected += u64::from(sender.is_none() && self.keys.has_key());
             deliver(Opened { source, bytes: scratch, sender });
@@ -345,6 +347,10 @@ impl Links {
                     }
                     _ => {}
                 }
+                // Otherwise these datagrams would keep an idle link alive.
+                if is_current && verdict.is_ok() && now - link.last_used < SILENCE {
+                    session.tell_revocations(keys, output);
+                }
                 let is_unused = !is_current && now - session.last_heard >= IDLE_TIMEOUT;
                 if verdict.is_err() || age >= SESSION_AGE_MAX || is_unused {
                     slot.take().map(|it| sessions.remove(&it));
@@ -366,6 +372,7 @@ impl Links {
     fn establish(&mut self, index: u32, now: Nanos) {
         let Some(session) = self.sessions.get_mut(&index) else { return };
         session.is_confirmed = true;
+        session.tell_revocations(&self.keys, &mut self.output);
         let link = self.links.entry(session.address).or_default();
         // The peer may go on with a handshake that this side has begun at the same time.
         let attempt = link.attempt.take().filter(|it| it.index != index);

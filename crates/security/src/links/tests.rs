@@ -30,6 +30,7 @@ fn address(side: usize) -> SocketAddr {
 
 /// A client, side 0, and a member, side 1.
 struct Pair {
+    learned: [crate::Revocations; 2],
     authority: Authority,
     files: [KeyFile; 2],
     sides: [Links; 2],
@@ -48,9 +49,20 @@ impl Pair {
         let mut authority = Authority::generate();
         let files = ["client:alice", "member:member-0"].map(|it| issue(&mut authority, it));
         let sides = files.each_ref().map(|it| Links::new(keyring(it), Policy::default(), 0));
-        let (now, in_flight, capture, delivered, refusals) = Default::default();
+        let (now, in_flight, capture, delivered, refusals, learned) = Default::default();
         let audience = Audience::parse("any").unwrap();
-        Self { authority, files, sides, audience, now, in_flight, capture, delivered, refusals }
+        Self {
+            authority,
+            files,
+            sides,
+            audience,
+            now,
+            in_flight,
+            capture,
+            delivered,
+            refusals,
+            learned,
+        }
     }
 
     fn connected() -> Self {
@@ -69,10 +81,10 @@ impl Pair {
     }
 
     fn drain(&mut self, side: usize) {
-        let on_event = |event| {
-            if let Event::Refused(it) = event {
-                self.refusals[side].insert((it.cause, it.is_by_peer));
-            }
+        let on_event = |event| match event {
+            Event::Refused(it) => _ = self.refusals[side].insert((it.cause, it.is_by_peer)),
+            Event::Revoked(keys) => self.learned[side].merge(&keys),
+            Event::Established => {}
         };
         self.sides[side].drain(|_, bytes| self.in_flight.push((side, bytes.to_vec())), on_event);
     }
@@ -206,6 +218,23 @@ fn an_expired_or_revoked_key_loses_its_session_and_both_sides_know_why() {
         pair.authority.revoke(["member-0", "alice"][side]).unwrap();
         pair.refresh(side, 0);
         pair.assert_refused_by(side, Cause::Revoked);
+    }
+}
+
+#[test]
+fn a_member_tells_members_and_backups_of_revocations_and_believes_only_members() {
+    for (peer, expected) in [("member:member-1", 40), ("backup:copy", 40), ("client:carol", 0)] {
+        for informed in 0..2 {
+            let mut pair = Pair::new();
+            let file = issue(&mut pair.authority, peer);
+            pair.load(0, file, 0);
+            (0..40).for_each(|_| drop(issue(&mut pair.authority, "client:bob")));
+            pair.authority.revoke("bob").unwrap();
+            pair.refresh(informed, 0);
+            assert!(pair.connects());
+            let is_member = informed == 1 || peer.starts_with("member");
+            assert_eq!(pair.learned[1 - informed].count(), expected * usize::from(is_member));
+        }
     }
 }
 

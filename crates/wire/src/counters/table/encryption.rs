@@ -20,6 +20,8 @@ crate::counters! {
         => "encryption_unprotected_datagrams_total";
     /// Refusals that peers have sent to this driver.
     REFUSED_BY_PEERS = 857, "Encryption refusals by peers" => "encryption_refused_by_peers_total";
+    /// Keys that the driver knows to be revoked, from its key files and from members.
+    REVOKED_KEYS = 858, "Encryption revoked keys" => "encryption_revoked_keys";
     /// Refused datagrams in clear text.
     CLEAR_TEXT = 860, "Encryption refused: clear text" => "encryption_refused_clear_text_total";
     /// Refused handshakes with another authority or secret.
