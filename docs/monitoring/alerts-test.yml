@@ -114,6 +114,21 @@ tests:
           - {labels: '{alertname="CoracleKeyExpiring", instance="29 days"}', value: 1}
           - {labels: '{alertname="CoracleKeyFileInvalid", instance="cut"}', value: 1}
           - {labels: '{alertname="CoraclePeersRefused", instance="always"}', value: 1}
+  - name: a panic is reported for a while, and its timer until it is set again
+    interval: 1m
+    input_series:
+      - {series: 'coracle_service_failed_handlers_total{instance="member"}', values: _ 1x30}
+      - {series: 'coracle_service_failed_timers{instance="member"}', values: 0 1x30}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~".*Fail.*", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="CoracleHandlersFail"}', value: 1}
+          - {labels: '{alertname="CoracleTimersFailed"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertname=~".*Fail.*", alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="CoracleTimersFailed"}', value: 1}
   - name: a member that copies events is reported only if that takes long, and a loss at once
     interval: 1m
     input_series:

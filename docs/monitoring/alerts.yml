@@ -141,6 +141,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of the other members"
+      - alert: CoracleHandlersFail
+        # The series begins with the first failure, which `increase` does not see.
+        expr: >-
+          increase(coracle_service_failed_handlers_total[10m]) > 0
+          or (coracle_service_failed_handlers_total > 0
+          unless coracle_service_failed_handlers_total offset 10m)
+        labels: {severity: warning}
+        annotations:
+          summary: "Commands or timers have panicked on {{ $labels.instance }}"
+      - alert: CoracleTimersFailed
+        expr: coracle_service_failed_timers > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} timers of {{ $labels.instance }} wait to be set again"
       - alert: CoracleSessionLimit
         expr: increase(coracle_member_sessions_over_limit_total[5m]) > 0
         labels: {severity: warning}

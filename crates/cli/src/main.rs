@@ -38,8 +38,10 @@ enum Command {
     Rules(control::rules::Arguments),
     /// Show the limits of keys and reports of a typed service, or change one.
     Limits(control::limits::Arguments),
-    /// Let a typed service pass the event at which it has panicked, or values that it lacks.
+    /// Let a typed service pass the event that has stopped it, or values that it lacks.
     Skip(control::skip::Arguments),
+    /// List the timers of a typed service that have failed, or set them again.
+    Timers(control::timers::Arguments),
     /// Run a media driver until SIGINT or SIGTERM.
     Driver(run::driver::Arguments),
     /// Run an archive until SIGINT or SIGTERM. It needs a running driver.
@@ -137,6 +139,7 @@ fn main() -> ExitCode {
         Command::Rules(arguments) => control::rules::run(&arguments),
         Command::Limits(arguments) => control::limits::run(&arguments),
         Command::Skip(arguments) => control::skip::run(&arguments),
+        Command::Timers(arguments) => control::timers::run(&arguments),
         Command::Activate(arguments) => control::run(&arguments, Request::Fingerprints(Activate)),
         Command::Confirm(arguments) => control::run(&arguments, Request::Fingerprints(Confirm)),
         Command::TransferLeadership(arguments) => {

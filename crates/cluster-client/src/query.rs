@@ -2,21 +2,25 @@
 //! (docs/services/queries.md).
 //!
 //! The client has a query session with each member, and sends queries to the followers in turn. A
-//! query changes nothing, so the client repeats it at another member if the answer is late. Every
-//! answer is linearizable, so the client uses the first one that arrives.
+//! query changes nothing, so the client repeats it at another member if its member is silent, or
+//! busy with other queries. Every answer is linearizable, so the client uses the first one that
+//! arrives. docs/internals/queries.md has the rules.
 
 mod location;
 mod member;
+mod open;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use client::{FragmentAssembler, ImageEvent, Pending, Subscription};
 use runtime::{Nanos, Now, Work};
+use wire::cluster::query::load::{BUSY, SlowQuery};
 use wire::cluster::query::{
     AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, QueryResponse, SessionStatus, TERM_LENGTH,
     ToQueryClient, encode_into,
 };
-use wire::position::{Position, StreamId};
+use wire::message::Message as _;
+use wire::position::{Position, SessionId, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use crate::config::Config;
@@ -27,6 +31,7 @@ use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::Ingress;
 use crate::transport::Transport;
 use member::{ConnectContext, Member};
+use open::{Attempt, OpenQuery};
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 256;
@@ -49,7 +54,7 @@ pub struct QueryOptions {
     pub service_id: i32,
     /// Maximum number of queries without a result; 4096 by default.
     pub window: usize,
-    /// How long to wait for a member before another one is asked; 250 ms by default.
+    /// How long to wait for a silent member before another one is asked; 250 ms by default.
     pub attempt_timeout: Nanos,
     /// A query fails if it has no answer after this time; 10 s by default.
     pub timeout: Nanos,
@@ -125,6 +130,9 @@ struct Router {
     announced: AnnouncedEndpoints,
     /// When a member last sent something, or else when the client began to connect.
     heard_at: Nanos,
+    /// When the first member responded.
+    first_heard_at: Option<Nanos>,
+    service_id: i32,
     /// Index of the member that got the last query.
     last_member: usize,
     queries: BTreeMap<i64, OpenQuery>,
@@ -133,26 +141,6 @@ struct Router {
     last_query_id: i64,
     next_check: Nanos,
     buffer: Vec<u8>,
-}
-
-struct OpenQuery {
-    payload: Vec<u8>,
-    submitted_at: Nanos,
-    attempts: u32,
-    state: Attempt,
-    /// Indexes of the members whose service answers no queries.
-    unsupported_by: Vec<usize>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Attempt {
-    Unsent,
-    Sent {
-        member: usize,
-        deadline: Nanos,
-    },
-    /// The member could not answer. The next check queues the query again.
-    Failed,
 }
 
 impl QueryClient {
@@ -188,6 +176,8 @@ impl QueryClient {
             members: members.collect(),
             announced: AnnouncedEndpoints::default(),
             heard_at: now.mono,
+            first_heard_at: None,
+            service_id: options.service_id,
             last_member: 0,
             queries: BTreeMap::new(),
             unsent: VecDeque::new(),
@@ -294,9 +284,16 @@ impl QueryClient {
                 }
             });
             work = work.and(Work::done(subscription.poll(FRAGMENT_LIMIT, |fragment| {
+                let (image, mut is_part) = (fragment.session_id(), true);
                 assembler.on_fragment(fragment, |message| {
-                    router.on_message(message.payload(), &mut **credentials, now, &mut on_result);
+                    let message = (image, message.payload());
+                    router.on_message(message, &mut **credentials, now, &mut on_result);
+                    is_part = false;
                 });
+                // A member whose long answer is on its way is not silent.
+                let sender =
+                    router.members.iter_mut().find(|it| is_part && it.image == Some(image));
+                sender.into_iter().for_each(|it| it.active_at = now.mono);
             })));
             if let Some(response_channel) = channel {
                 let (handle, response_stream_id) = (transport.handle(), subscription.stream_id());
@@ -322,16 +319,18 @@ impl Router {
     /// Skips invalid messages, and those for an earlier client that had the same endpoint.
     fn on_message(
         &mut self,
-        message: &[u8],
+        (image, message): (SessionId, &[u8]),
         credentials: &mut dyn Credentials,
         now: Now,
         on_result: &mut impl FnMut(i64, Result<QueryAnswer<'_>, QueryFailure>),
     ) {
         self.heard_at = now.mono;
+        self.first_heard_at.get_or_insert(now.mono);
         let find = |id| self.members.iter().position(|member| member.session_id() == id);
         match ToQueryClient::decode(message) {
             Ok(Some(ToQueryClient::QuerySessionEvent(event))) => {
                 let Some(index) = find(event.session_id) else { return };
+                self.members[index].image = Some(image);
                 self.members[index].on_event(&event, credentials, now.mono);
                 self.set_role(index, event.is_leader);
                 if event.status == SessionStatus::Open
@@ -349,7 +348,26 @@ impl Router {
                     on_result(response.query_id, result);
                 }
             }
-            Ok(None) | Err(_) => {}
+            Ok(None) | Err(_) => {
+                let Ok(notice) = SlowQuery::decode(message) else { return };
+                let index =
+                    find(notice.session_id).filter(|_| notice.service_id == self.service_id);
+                index.into_iter().for_each(|index| self.on_slow_query(index, notice, now.mono));
+            }
+        }
+    }
+
+    fn on_slow_query(&mut self, member: usize, notice: SlowQuery, now: Nanos) {
+        if runtime::point::is_bug_injected("slow-query-repeated") {
+            return;
+        }
+        self.members[member].on_slow_query(Nanos(notice.duration_ns), now);
+        let (deadline, openings) = (now + open::PATIENCE, self.members[member].openings);
+        if let Some(query) = self.queries.get_mut(&notice.query_id) {
+            query.state = match notice.duration_ns {
+                0 => Attempt::Sent { member, deadline },
+                _ => Attempt::Running { member, deadline, openings },
+            };
         }
     }
 
@@ -378,7 +396,8 @@ impl Router {
         let (member, payload) = (&mut self.members[index], response.payload);
         let reason = || String::from_utf8_lossy(payload).into_owned();
         match response.status {
-            AnswerStatus::Answered | AnswerStatus::Refused => member.on_success(),
+            AnswerStatus::Answered | AnswerStatus::Refused => member.on_success(now),
+            _ if payload == BUSY.as_bytes() => member.active_at = now,
             _ => member.on_failure(reason(), now),
         }
         let query = self.queries.get_mut(&response.query_id)?;
@@ -395,6 +414,7 @@ impl Router {
         }
         if matches!(query.state, Attempt::Sent { member, .. } if member == index) {
             query.state = Attempt::Failed;
+            query.attempts = query.attempts.saturating_sub((payload == BUSY.as_bytes()).into());
         }
         None
     }
@@ -410,14 +430,7 @@ impl Router {
         self.next_check = now + CHECK_INTERVAL;
         unsent.clear();
         queries.retain(|&id, query| {
-            if let Attempt::Sent { member, deadline } = query.state
-                && deadline <= now
-            {
-                members[member].on_answer_timeout(now);
-            }
-            if !matches!(query.state, Attempt::Sent { member, .. } if members[member].is_open()) {
-                query.state = Attempt::Unsent;
-            }
+            query.check_attempt(members, options.attempt_timeout, now);
             if let Some(failure) = query.failure(members, options, now) {
                 on_result(id, Err(failure));
                 return false;
@@ -431,16 +444,25 @@ impl Router {
     fn send(&mut self, options: &QueryOptions, now: Nanos) -> usize {
         let Self { members, last_member, queries, unsent, buffer, .. } = self;
         let mut count = 0;
+        // The leader may just have been the first to respond.
+        let spares_leader =
+            self.first_heard_at.is_some_and(|at| now < at + options.attempt_timeout)
+                && members.iter().any(Member::is_unheard);
         while let Some(&query_id) = unsent.front() {
-            if let Some(query) = queries.get_mut(&query_id) {
+            if let Some(query) = queries.get_mut(&query_id)
+                && query.state == Attempt::Unsent
+                && !query.is_suspected(members, now)
+            {
                 let round_robin =
                     (1..=members.len()).map(|step| (*last_member + step) % members.len());
                 let chosen = round_robin
                     .filter(|&it| members[it].is_open() && !query.unsupported_by.contains(&it))
                     .min_by_key(|&it| {
-                        (members[it].has_failed_recently(now), members[it].is_leader)
+                        let member = &members[it];
+                        (member.has_failed_recently(now), member.is_leader, member.is_busy(now))
                     });
-                let Some(index) = chosen else { break };
+                let waits = |it: &Member| it.is_busy(now) || it.is_leader && spares_leader;
+                let Some(index) = chosen.filter(|it| !waits(&members[*it])) else { break };
                 *last_member = index;
                 let (session_id, payload) = (members[index].session_id(), &query.payload[..]);
                 let service_id = options.service_id;
@@ -458,33 +480,6 @@ impl Router {
             unsent.pop_front();
         }
         count
-    }
-}
-
-impl OpenQuery {
-    /// Why the query cannot succeed; `None` if it still may.
-    fn failure(
-        &self,
-        members: &[Member],
-        options: &QueryOptions,
-        now: Nanos,
-    ) -> Option<QueryFailure> {
-        let waited = now - self.submitted_at;
-        let may_answer = |(index, member): (usize, &Member)| {
-            let may_open_soon = waited < options.attempt_timeout && !member.is_rejected();
-            (member.is_open() || may_open_soon) && !self.unsupported_by.contains(&index)
-        };
-        if !members.iter().enumerate().any(may_answer) {
-            if !self.unsupported_by.is_empty() {
-                return Some(QueryFailure::Unsupported);
-            }
-            if members.iter().any(Member::is_rejected) {
-                return Some(QueryFailure::AuthenticationRejected);
-            }
-        }
-        let timeout =
-            || QueryFailure::Timeout { waited: options.timeout, members: describe(members) };
-        (waited >= options.timeout).then(timeout)
     }
 }
 

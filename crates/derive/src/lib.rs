@@ -119,8 +119,8 @@ fn functions(input: &DeriveInput) -> TokenStream {
         return quote!(#reader);
     }
     let (comparison, variants) = (walks::comparison(&shape), walks::untagged_variants(&shape));
-    let plainness = walks::plainness(&shape);
-    quote!(#reader #comparison #variants #plainness)
+    let (plainness, copy) = (walks::plainness(&shape), walks::copy(&shape));
+    quote!(#reader #comparison #variants #plainness #copy)
 }
 
 fn check_data(Field { ty, .. }: &Field) -> TokenStream {

@@ -30,6 +30,32 @@ pub(crate) fn comparison(shape: &Shape<'_>) -> TokenStream {
     }
 }
 
+/// Copies field by field, so that a type needs no `Clone`.
+pub(crate) fn copy(shape: &Shape<'_>) -> TokenStream {
+    let arms = shape.variants.iter().map(|variant| {
+        let ((pattern, values), path) = (bind(variant, "value"), &variant.path);
+        let fields = variant.fields.iter().zip(values).map(|(field, value)| {
+            let Field { member, ty, is_trusted, .. } = field;
+            if !is_trusted {
+                return quote!(#member: <#ty as ::coracle::typed::Data>::copy_of_value(#value)?);
+            }
+            quote!(#member: match <::coracle::typed::derived::Any<#ty>>::copy(#value) {
+                ::core::option::Option::Some(__copy) => __copy,
+                _ => return ::coracle::typed::derived::copy_by_encoding(__this),
+            })
+        });
+        quote!(#pattern => ::core::option::Option::Some(#path { #(#fields),* }),)
+    });
+    quote! {
+        #[inline]
+        #[allow(unreachable_code, clippy::init_numbered_fields)]
+        fn copy_of_value(__this: &Self) -> ::core::option::Option<Self> {
+            use ::coracle::typed::derived::Fallback as _;
+            match __this { #(#arms)* _ => ::core::option::Option::None }
+        }
+    }
+}
+
 pub(crate) fn untagged_variants(shape: &Shape<'_>) -> TokenStream {
     let has_own = shape.variants.iter().any(|it| it.is_untagged);
     let fields = shape.variants.iter().flat_map(|it| &it.fields);

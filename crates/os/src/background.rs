@@ -50,6 +50,10 @@ impl OsWorkers {
 }
 
 impl Workers for OsWorkers {
+    fn stopwatch(&self) -> runtime::Nanos {
+        crate::clock::now_mono()
+    }
+
     fn open(&self) -> Box<dyn Background> {
         let (outcome_sender, outcomes) = channel();
         let (files, network) = (Arc::clone(&self.files), self.network.clone());

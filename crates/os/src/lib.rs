@@ -13,6 +13,8 @@
 // ports themselves need them.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+#[doc(hidden)]
+pub mod abort;
 pub mod affinity;
 pub mod background;
 pub mod clock;

@@ -153,4 +153,11 @@ pub trait Workers: Send + Sync {
     fn event_log(&self) -> EventLog {
         EventLog::default()
     }
+
+    /// A clock that also advances within a pass, to time calls of a user's code. By default it
+    /// stands still.
+    #[doc(hidden)]
+    fn stopwatch(&self) -> crate::Nanos {
+        crate::Nanos(0)
+    }
 }

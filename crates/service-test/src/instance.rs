@@ -52,7 +52,9 @@ impl Instance {
 
     pub(crate) fn of_program(setup: &Arc<Setup>, is_new: bool) -> Self {
         let old = setup.upgrade.as_ref().filter(|_| !is_new);
-        let service = old.map_or(&setup.service, |it| &it.0)();
+        let mut service = old.map_or(&setup.service, |it| &it.0)();
+        // A cluster goes on after the panic of a handler, but the test has found a bug.
+        service.as_managed().into_iter().for_each(|it| it.propagate_panics());
         Self { setup: Arc::clone(setup), service, is_old: old.is_some(), is_restored: false }
     }
 

@@ -328,7 +328,21 @@ impl SimWorkers {
     }
 }
 
+thread_local! {
+    static STOPWATCH: std::cell::Cell<Nanos> = const { std::cell::Cell::new(Nanos(0)) };
+}
+
+/// Lets the present call of a user's code seem to take this long, although no virtual time passes.
+#[doc(hidden)]
+pub fn advance_stopwatch(span: Nanos) {
+    STOPWATCH.set(STOPWATCH.get() + span);
+}
+
 impl Workers for SimWorkers {
+    fn stopwatch(&self) -> Nanos {
+        STOPWATCH.get()
+    }
+
     fn open(&self) -> Box<dyn Background> {
         let mut core = lock(&self.core);
         let id = core.next_queue;

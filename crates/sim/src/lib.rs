@@ -27,6 +27,8 @@ mod socket;
 mod trace;
 pub mod world;
 
+#[doc(hidden)]
+pub use background::advance_stopwatch;
 pub use crash::Image;
 pub use disk_faults::DiskFaults;
 pub use journal::Journal;

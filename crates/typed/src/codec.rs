@@ -40,10 +40,12 @@ pub enum Refusal {
     KeyReused,
     #[error("no room for another key until earlier ones expire: see Options::key_bytes")]
     KeysFull,
-    #[error("the command made the service panic, and an operator has skipped it")]
+    #[error("the command has stopped the service, and an operator has skipped it")]
     Skipped,
     #[error("the request was executed, but its codec cannot encode the answer")]
     Unencodable,
+    #[error("the service panicked in the command, which has changed nothing")]
+    Failed,
 }
 
 impl Refusal {
@@ -55,14 +57,21 @@ impl Refusal {
             Self::KeysFull => KEYS_FULL,
             Self::Skipped => b"error: skipped",
             Self::Unencodable => b"error: unencodable",
+            Self::Failed => b"error: failed",
         }
     }
 
     /// The refusal that an answer consists of, if any.
     #[must_use]
     pub fn of_answer(answer: &[u8]) -> Option<Self> {
-        let all =
-            [Self::Invalid, Self::KeyReused, Self::KeysFull, Self::Skipped, Self::Unencodable];
+        let all = [
+            Self::Invalid,
+            Self::KeyReused,
+            Self::KeysFull,
+            Self::Skipped,
+            Self::Unencodable,
+            Self::Failed,
+        ];
         all.into_iter().find(|it| it.bytes() == answer)
     }
 }

@@ -1,11 +1,12 @@
 //! What a service knows and can do besides its state. All of it is equal on all members.
 
+use std::collections::VecDeque;
 use std::marker::PhantomData;
 
 use cluster_service::{Cluster, ClusterSessionId, EventTooLong, Outbox, OutboxError, TimeUnit};
 use wire::cluster::feed::EVENT_LENGTH_MAX;
 
-use crate::{Events, Options, Reports};
+use crate::{Codec, Data, Events, Options, Reports};
 
 /// The circumstances of a command or a timer.
 pub struct Context<'a, S> {
@@ -20,9 +21,32 @@ pub(crate) struct Scope<'a> {
     pub(crate) outbox: &'a mut Outbox,
     pub(crate) caller: Option<&'a [u8]>,
     pub(crate) options: &'a Options,
-    pub(crate) buffer: &'a mut Vec<u8>,
+    pub(crate) effects: &'a mut Effects,
+    /// Set while a handler is repeated after a return to the checkpoint: its first time.
+    pub(crate) repeated_time: Option<i64>,
     /// From format 4 on, floats in JSON are exact, and events must be readable.
     pub(crate) is_exact: bool,
+}
+
+/// What handlers have done through their contexts.
+#[derive(Default)]
+pub(crate) struct Effects {
+    /// The events of the present handler, and where each ends. Other bytes may follow.
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) event_ends: Vec<usize>,
+    pub(crate) wants_undo: bool,
+    /// What `report` has returned since the checkpoint.
+    pub(crate) reports: VecDeque<Result<u64, OutboxError>>,
+}
+
+impl Effects {
+    /// Encodes a value after the events.
+    #[inline]
+    fn encode(&mut self, codec: Codec, value: &impl Data) -> Option<&[u8]> {
+        let start = self.event_ends.last().copied().unwrap_or(0);
+        self.bytes.truncate(start);
+        codec.encode(value, &mut self.bytes).ok().map(|()| &self.bytes[start..])
+    }
 }
 
 impl<'a, S> Context<'a, S> {
@@ -33,7 +57,13 @@ impl<'a, S> Context<'a, S> {
     /// The time stamp of the event in the log, in milliseconds since 1970.
     #[must_use]
     pub fn time(&self) -> i64 {
-        time_of(&self.scope.cluster)
+        self.scope.repeated_time.unwrap_or_else(|| time_of(&self.scope.cluster))
+    }
+
+    /// Undoes all that this handler does to the state, the timers, the events and the reports, once
+    /// it has returned. Its answer is sent all the same (docs/services/transactions.md).
+    pub const fn undo(&mut self) {
+        self.scope.effects.wants_undo = true;
     }
 
     /// The name of the client's key, or of a gateway's caller. Empty without one, and for a timer.
@@ -53,14 +83,17 @@ impl<S: Events> Context<'_, S> {
     /// Its encoding exceeds 100 KiB; the [codec](Options::event_codec) cannot encode it; or, once
     /// the cluster is activated, consumers could not read it as the same value.
     pub fn emit(&mut self, event: &S::Event) -> Result<(), EventTooLong> {
-        let Scope { cluster, options, buffer, is_exact, .. } = &mut self.scope;
+        let Scope { cluster, options, effects, is_exact, .. } = &mut self.scope;
         let codec = options.event_codec;
-        buffer.clear();
-        codec.encode(event, buffer).map_err(|_| EventTooLong::unencodable())?;
-        if *is_exact && buffer.len() <= EVENT_LENGTH_MAX && !codec.is_readable(event, buffer) {
-            return Err(EventTooLong::unreadable(buffer.len()));
+        let bytes = effects.encode(codec, event).ok_or_else(EventTooLong::unencodable)?;
+        if bytes.len() > EVENT_LENGTH_MAX {
+            // This only makes the error.
+            return cluster.emit(bytes);
+        } else if *is_exact && !codec.is_readable(event, bytes) {
+            return Err(EventTooLong::unreadable(bytes.len()));
         }
-        cluster.emit(buffer)
+        effects.event_ends.push(effects.bytes.len());
+        Ok(())
     }
 }
 
@@ -68,13 +101,17 @@ impl<S: Reports> Context<'_, S> {
     /// Keeps a report until the client of `recipient` has acknowledged it. Returns its number.
     ///
     /// # Errors
-    /// A [limit](crate::Options::reports) is reached, or the codec cannot encode the report. So
-    /// report first, and then change the state.
+    /// A [limit](crate::Options::reports) is reached, or the codec cannot encode the report.
     pub fn report(&mut self, recipient: i64, report: &S::Report) -> Result<u64, OutboxError> {
-        let Scope { cluster, outbox, options, buffer, .. } = &mut self.scope;
-        buffer.clear();
-        options.report_codec.encode(report, buffer).map_err(|_| OutboxError::Unencodable)?;
-        outbox.send(cluster, recipient, buffer).map(i64::cast_unsigned)
+        let Scope { cluster, outbox, options, effects, repeated_time, .. } = &mut self.scope;
+        if repeated_time.is_some() {
+            return effects.reports.pop_front().unwrap_or(Err(OutboxError::Unencodable));
+        }
+        let bytes = effects.encode(options.report_codec, report).ok_or(OutboxError::Unencodable);
+        let result = bytes.and_then(|it| outbox.send(cluster, recipient, it));
+        let result = result.map(i64::cast_unsigned);
+        effects.reports.push_back(result);
+        result
     }
 
     /// Deletes the kept reports of a recipient. Its client learns how many it has missed.

@@ -35,5 +35,5 @@ pub use versions::Previous;
 #[doc(hidden)]
 pub use {
     codec::{decode, encode_request},
-    state::{Field, Part, Stored, Unfit, derived},
+    state::{Field, Part, Stored, Unfit, derived, timers::AnyTimers},
 };

@@ -30,7 +30,8 @@ pub trait Service: State {
     /// program. By default only members with the same executable file do.
     const BUILD: Option<&'static str> = None;
 
-    /// Executes a command. A panic ends all members, so answer with an error instead.
+    /// Executes a command. A panic undoes it, and so does [`Context::undo`]. An answer that is an
+    /// error does not.
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Self::Command) -> Self::Answer;
 
     /// Answers a query. It sees every command that was answered before it was sent.

@@ -17,6 +17,8 @@ use wire::time::Nanos;
 /// The build with which the cluster begins. The other one executes each command differently.
 const FIRST: i64 = 1;
 const CARELESS: i64 = 2;
+/// Like the first, but panics at each command.
+const PANICKING: i64 = 3;
 /// No vote expires, so that those of members which have ended count too.
 const NOW: Nanos = Nanos(0);
 
@@ -45,6 +47,10 @@ struct Member {
     outputs: Vec<(Position, i64)>,
     /// Computes other states than its build should.
     is_faulty: bool,
+    /// Panics at each command, whatever its build is.
+    panics: bool,
+    /// The failures that it has found in the log too late, and has started again for.
+    missed: Vec<i64>,
     has_ended: bool,
     receipt: Option<Receipt>,
 }
@@ -54,8 +60,9 @@ impl Member {
         let mut gate = Gate::new(build, receipt);
         gate.on_start(None, State { hash: Some(0), ..State::default() });
         let receipt = receipt.filter(|it| it.build != build);
-        let (executed, hash, outputs, is_faulty, has_ended) = Default::default();
-        Self { gate, executed, hash, outputs, is_faulty, has_ended, receipt }
+        let (executed, hash, outputs, is_faulty, missed, has_ended) = Default::default();
+        let panics = build == PANICKING;
+        Self { gate, executed, hash, outputs, is_faulty, panics, missed, has_ended, receipt }
     }
 
     fn state(&self) -> State {
@@ -65,16 +72,24 @@ impl Member {
     fn execute(&mut self, entry: Logged) {
         self.executed += 1;
         let (position, state) = (Position(self.executed as i64), self.state());
-        let last_event = self.gate.last_event();
-        if self.gate.receipt().is_some_and(|it| it.log_position <= last_event.0) {
-            self.gate.check_receipt(last_event, state.hash);
+        let reached = self.gate.receipt_position();
+        if self.gate.receipt().is_some_and(|it| it.log_position <= reached.0) {
+            self.gate.check_receipt(reached, state.hash);
         }
         match entry {
             Logged::Term => self.gate.on_new_term(position),
             Logged::Command => {
                 self.gate.before_entry();
                 self.gate.on_command(position);
-                self.hash = 4 * self.hash + if self.is_faulty { 3 } else { self.gate.build() };
+                let result = if self.panics || self.missed.contains(&position.0) {
+                    self.gate.on_failure(position.0, 0);
+                    PANICKING
+                } else if self.is_faulty {
+                    4
+                } else {
+                    self.gate.build()
+                };
+                self.hash = 5 * self.hash + result;
                 self.outputs.push((position, self.hash));
             }
             Logged::Own(Entry::Marker(marker)) => {
@@ -83,7 +98,13 @@ impl Member {
             Logged::Own(Entry::Fingerprint(it)) => {
                 self.has_ended = self.gate.on_fingerprint(&it).is_err();
             }
-            Logged::Own(Entry::Format) => {}
+            Logged::Own(Entry::Failed(it))
+                if self.gate.on_failed_entry(&it, position).is_some() =>
+            {
+                let missed = self.missed.iter().copied().chain(it.positions()).collect();
+                *self = Self { missed, ..Self::start(self.gate.build(), self.receipt) };
+            }
+            Logged::Own(Entry::Format | Entry::Failed(_)) => {}
         }
     }
 }
@@ -95,6 +116,8 @@ struct World {
     leader: Option<(usize, Recorder)>,
     /// What callers have seen after each command.
     seen: Vec<i64>,
+    /// The first build, and the one that is released.
+    builds: [i64; 2],
     bounds: Bounds,
     rule_off: Option<FingerprintRule>,
     violation: Option<&'static str>,
@@ -103,9 +126,14 @@ struct World {
 impl World {
     /// An active cluster whose members answer at once.
     fn new(bounds: Bounds, rule_off: Option<FingerprintRule>) -> Self {
-        let members = [(); 3].map(|()| Member::start(FIRST, None));
+        Self::of_build(FIRST, bounds, rule_off)
+    }
+
+    fn of_build(build: i64, bounds: Bounds, rule_off: Option<FingerprintRule>) -> Self {
+        let members = [(); 3].map(|()| Member::start(build, None));
+        let builds = [build, if build == FIRST { CARELESS } else { FIRST }];
         let (log, leader, seen, violation) = Default::default();
-        let mut world = Self { log, members, leader, seen, bounds, rule_off, violation };
+        let mut world = Self { log, members, leader, seen, builds, bounds, rule_off, violation };
         world.elect(0);
         world.leader.iter_mut().for_each(|it| it.1.activate());
         for _ in 0..2 {
@@ -132,9 +160,18 @@ impl World {
     /// Executes the whole log, shows callers what may leave after each entry, and votes.
     fn catch_up(&mut self, id: usize) {
         let has_faulty = self.members.iter().any(|it| it.is_faulty);
+        let has_panics = self.builds[0] == PANICKING || self.members.iter().any(|it| it.panics);
         let member = &mut self.members[id];
         while let Some(&entry) = self.log.get(member.executed).filter(|_| !member.has_ended) {
             member.execute(entry);
+            // A reload restarts the module too.
+            self.leader.take_if(|it| it.0 == id && member.executed == 0);
+            if let (Logged::Own(Entry::Marker(_)), Some((leader, recorder))) =
+                (entry, &mut self.leader)
+            {
+                let own = member.gate.failures(0).filter(|_| *leader == id);
+                own.for_each(|it| recorder.on_own_failure(it));
+            }
             let released = member.outputs.iter().filter(|it| member.gate.releases(it.0));
             for (index, &(_, hash)) in released.enumerate().filter(|_| !member.has_ended) {
                 self.seen.extend((index == self.seen.len()).then_some(hash));
@@ -146,6 +183,8 @@ impl World {
         if member.has_ended {
             if has_faulty && !member.is_faulty {
                 self.violation = Some("one wrong member has ended a right one");
+            } else if has_panics && !member.panics {
+                self.violation = Some("a program that does not panic has ended");
             }
             self.leader.take_if(|it| it.0 == id);
         } else if let Some((_, recorder)) = &mut self.leader {
@@ -177,7 +216,7 @@ impl World {
         let member = &self.members[id];
         let is_leaving = is_orderly && !member.has_ended && member.executed > 0;
         let receipt = (is_leaving && member.gate.needs_receipts()).then(|| Receipt {
-            log_position: member.gate.last_event().0,
+            log_position: member.gate.receipt_position().0,
             hash: member.hash,
             build: member.gate.build(),
             is_running: false,
@@ -198,7 +237,8 @@ impl World {
         step(&Self::append_own);
         for id in 0..3 {
             if self.bounds.restarts > 0 {
-                for (build, is_orderly) in [(FIRST, false), (CARELESS, false), (CARELESS, true)] {
+                let [first, later] = self.builds;
+                for (build, is_orderly) in [(first, false), (later, false), (later, true)] {
                     step(&|it| it.restart(id, build, is_orderly));
                 }
             }
@@ -264,4 +304,21 @@ fn one_faulty_member_ends_no_other_also_as_the_leader() {
     assert!(run(0, None).is_ok() && run(1, None).is_ok());
     let of_leader = run(0, Some(FingerprintRule::Quorum));
     assert_eq!(of_leader, Err("one wrong member has ended a right one"));
+}
+
+#[test]
+fn a_repaired_build_follows_each_failure_that_a_caller_may_have_seen() {
+    let run = |rule_off| search(World::of_build(PANICKING, SHORT, rule_off));
+    println!("{SHORT:?}: {} states", run(None).unwrap());
+    let unlisted = run(Some(FingerprintRule::Failures));
+    assert_eq!(unlisted, Err("a program that does not panic has ended"));
+}
+
+#[test]
+fn no_caller_sees_the_panic_of_one_member_also_of_the_leader() {
+    for id in 0..2 {
+        let mut world = World::new(Bounds { commands: 2, markers: 3, restarts: 0, terms: 1 }, None);
+        world.members[id].panics = true;
+        assert_eq!(search(world).err(), None);
+    }
 }

@@ -7,6 +7,7 @@ pub(crate) mod limits;
 pub(crate) mod remote;
 pub(crate) mod rules;
 pub(crate) mod skip;
+pub(crate) mod timers;
 
 use coracle::cluster::control::{self, Request};
 use coracle::cluster::rules::SwitchError;

@@ -166,9 +166,11 @@ fn format(consensus: &ConsensusStatus) -> String {
     let remark = if format < coracle::wire::cluster::rules::FINGERPRINTS_FORMAT.into() {
         ": releases are not checked against the past until `coracle activate`"
     } else if consensus.holds_output {
-        ", and answers wait for fingerprints: the members run different builds"
-    } else if format < coracle::wire::cluster::rules::FORMAT.into() {
+        ", and answers wait for fingerprints: builds differ, or a handler has failed"
+    } else if format < coracle::wire::cluster::rules::RUNNING_TIME_FORMAT.into() {
         ": idempotency keys age during an outage until `coracle activate`"
+    } else if format < coracle::wire::cluster::rules::FORMAT.into() {
+        ": a typed service ends at a panic until `coracle activate`"
     } else {
         ""
     };

@@ -16,7 +16,10 @@ pub(crate) struct ConnectionFlags {
     /// File with the cluster's secret.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
-    /// Another option of the connection, such as base_port=7000. May be repeated.
+    /// The cluster's base_port, if the members are given as hosts.
+    #[arg(long, value_name = "PORT")]
+    base_port: Option<u16>,
+    /// Another option of the connection, such as timeout=5s. May be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     option: Vec<String>,
 }
@@ -26,6 +29,7 @@ impl ConnectionFlags {
         let options =
             self.key_file.iter().fold(ConnectOptions::new().name(name), ConnectOptions::key_file);
         let options = self.secret_file.iter().fold(options, ConnectOptions::secret_file);
+        let options = self.base_port.into_iter().fold(options, ConnectOptions::base_port);
         self.option.iter().try_fold(options, |options, text| {
             let (name, value) = text.split_once('=').ok_or("--option: expected NAME=VALUE")?;
             Ok(options.set(name, value)?)

@@ -46,8 +46,18 @@ impl Service for Ledger {
     /// Raise this when an edit changes the state's types, or what a command does.
     const RULES: u32 = 1;
 
-    /// This must not panic: the command is in the log, so it would end every member.
-    fn execute(&mut self, _: &mut Context<'_, Self>, command: Command) -> Self::Answer {
+    /// A command takes effect wholly or not at all: a refusal undoes it here, and so does a panic.
+    fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Self::Answer {
+        self.apply(command).inspect_err(|_| context.undo())
+    }
+
+    fn query(&self, _: &QueryContext<'_>, Query::Balance(account): Query) -> Self::Answer {
+        Ok(self.balance(&account))
+    }
+}
+
+impl Ledger {
+    fn apply(&mut self, command: Command) -> Result<u64, Refusal> {
         let (balance, account) = match command {
             Command::Deposit(account, amount) => {
                 (self.balance(&account).checked_add(amount).ok_or(Refusal::TooMuchMoney)?, account)
@@ -61,12 +71,6 @@ impl Service for Ledger {
         Ok(balance)
     }
 
-    fn query(&self, _: &QueryContext<'_>, Query::Balance(account): Query) -> Self::Answer {
-        Ok(self.balance(&account))
-    }
-}
-
-impl Ledger {
     fn balance(&self, account: &str) -> u64 {
         self.accounts.get(account).copied().unwrap_or(0)
     }

@@ -5,6 +5,7 @@
 
 mod control;
 mod deletions;
+mod isolation;
 mod members;
 mod releases;
 mod service;
@@ -34,6 +35,9 @@ macro_rules! tests {
 const TESTS: &[(&str, fn())] = tests![
     upgrade_under_load,
     releases::run,
+    isolation::a_panic_fails_alone_and_a_repaired_build_agrees,
+    isolation::a_fatal_query_ends_one_member,
+    isolation::a_revocation_reaches_all_members_and_outlasts_older_files,
     deletions::a_driver_does_not_clear_the_directory_of_a_member,
     deletions::a_purge_waits_for_a_snapshot_that_can_be_read,
     control::no_command_succeeds_on_a_leader_that_is_cut_off,
@@ -141,7 +145,7 @@ fn pass_poison(members: &mut Members, client: &Client<Sum>) {
     skip_until(members, || hasty.execute_once("bad", &POISON) == Err(Refusal::Skipped.into()));
     report("a poison message");
     client.execute(&POISONED_TIMERS).unwrap();
-    until(|| (0..3).any(|id| members.log(id).contains("panicked in on_timer")));
+    until(|| (0..3).any(|id| members.log(id).contains("has ended its process")));
     skip_until(members, || hasty.query(&()).is_ok());
     report("a poison timer");
     for program in ["new", "fixed"] {

@@ -17,7 +17,7 @@ const HOSTS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
 const BASE_PORT: u16 = 21_640;
 
 pub(crate) struct Members {
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     processes: [Option<Child>; 3],
 }
 
@@ -74,7 +74,11 @@ impl Members {
     }
 
     pub(crate) fn remotely(&self, line: &str) -> Result<String, String> {
-        self.tool(&format!("{line} --key-file keys/op.key --base-port {BASE_PORT} {HOSTS}"))
+        self.with_key("op", line)
+    }
+
+    pub(crate) fn with_key(&self, name: &str, line: &str) -> Result<String, String> {
+        self.tool(&format!("{line} --key-file keys/{name}.key --base-port {BASE_PORT} {HOSTS}"))
     }
 
     pub(crate) fn consensus_endpoint(id: usize) -> String {

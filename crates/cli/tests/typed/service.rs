@@ -10,9 +10,15 @@ use serde::{Deserialize, Serialize};
 
 /// The environment variable that makes this test a member, with one of these programs.
 pub(crate) const PROGRAM: &str = "TYPED_PROGRAM";
+/// With the bug, this amount panics. The next one sets a timer that adds it.
+pub(crate) const PANIC: u64 = 700;
+pub(crate) const PANICKING_TIMER: u64 = 70;
+/// With the bug, this amount ends the process.
 pub(crate) const POISON: u64 = 13;
 /// Sets timers that add 12, [`POISON`] and 14.
 pub(crate) const POISONED_TIMERS: u64 = 0;
+/// With the bug, a query of this sum ends the process.
+pub(crate) const FATAL_SUM: u64 = 5;
 
 #[derive(Default, State)]
 pub(crate) struct Sum<const RULES: u32 = 2, const HAS_BUG: bool = false> {
@@ -29,7 +35,12 @@ impl<const RULES: u32, const HAS_BUG: bool> Service for Sum<RULES, HAS_BUG> {
 
     fn execute(&mut self, context: &mut Context<'_, Self>, amount: u64) -> (u64, u32) {
         self.sum += amount;
-        assert!(!HAS_BUG || amount != POISON, "unlucky");
+        assert!(!HAS_BUG || amount != PANIC, "unlucky\n");
+        if HAS_BUG && amount == POISON {
+            std::process::abort();
+        } else if amount == PANICKING_TIMER {
+            self.timers.set(PANIC, context.time());
+        }
         if amount == POISONED_TIMERS {
             (12..=14).for_each(|amount| self.timers.set(amount, context.time() + 200));
         }
@@ -37,6 +48,9 @@ impl<const RULES: u32, const HAS_BUG: bool> Service for Sum<RULES, HAS_BUG> {
     }
 
     fn query(&self, _: &QueryContext<'_>, (): ()) -> (u64, u32) {
+        if HAS_BUG && self.sum == FATAL_SUM {
+            std::process::abort();
+        }
         (self.sum, RULES)
     }
 

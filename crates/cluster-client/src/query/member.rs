@@ -7,10 +7,11 @@
 
 use client::{Handle, OfferError};
 use runtime::{Nanos, Now, Work};
+use wire::cluster::query::load::NOTICE_INTERVAL;
 use wire::cluster::query::{
     QueryChallengeResponse, QueryConnect, QuerySessionEvent, SessionStatus,
 };
-use wire::position::StreamId;
+use wire::position::{SessionId, StreamId};
 
 use super::location::Location;
 use crate::connect::encode;
@@ -32,6 +33,10 @@ const FAILURE_BACKOFF_MAX: Nanos = Nanos::from_secs(8);
 const PUBLICATION_TIMEOUT: Nanos = Nanos::from_secs(3);
 /// Replaces that time once the cluster has announced another endpoint for the member.
 const MOVE_TIMEOUT: Nanos = Nanos::from_millis(500);
+/// A member whose query has run for this long counts as failed, so that even the leader is asked.
+const BUSY_TIME_MAX: Nanos = Nanos::from_secs(30);
+/// For how long a query under which a member was lost is refused, unless the member returns.
+const SUSPICION_TIME: Nanos = Nanos::from_secs(60);
 
 /// What a request for a session needs.
 pub(super) struct ConnectContext<'a> {
@@ -54,6 +59,16 @@ pub(super) struct Member {
     last_failure: Option<String>,
     /// Until when the client prefers other members, and the length of the next such pause.
     backoff: (Nanos, Nanos),
+    /// When its service has last answered, or has been reported busy.
+    pub(super) active_at: Nanos,
+    /// The stream of its answers.
+    pub(super) image: Option<SessionId>,
+    /// Until when its service is known to run a slow query.
+    busy_until: Nanos,
+    /// How often it has confirmed a session that was in doubt, as after its restart.
+    pub(super) openings: u64,
+    /// The query under which it was lost, and until when that counts.
+    suspect: Option<(Vec<u8>, Nanos)>,
 }
 
 enum State {
@@ -84,6 +99,11 @@ impl Member {
             last_status: None,
             last_failure: None,
             backoff: (now, FAILURE_BACKOFF),
+            active_at: Nanos(i64::MIN),
+            busy_until: Nanos(i64::MIN),
+            image: None,
+            openings: 0,
+            suspect: None,
         }
     }
 
@@ -105,6 +125,34 @@ impl Member {
 
     pub(super) fn has_failed_recently(&self, now: Nanos) -> bool {
         self.last_failure.is_some() && now < self.backoff.0
+    }
+
+    /// Whether it has never responded.
+    pub(super) const fn is_unheard(&self) -> bool {
+        self.last_status.is_none()
+    }
+
+    pub(super) fn is_busy(&self, now: Nanos) -> bool {
+        now < self.busy_until
+    }
+
+    /// Its service has run one query for this long; 0 if that has ended.
+    pub(super) fn on_slow_query(&mut self, duration: Nanos, now: Nanos) {
+        let span = if duration.0 > 0 { Nanos(4 * NOTICE_INTERVAL.0) } else { Nanos(0) };
+        (self.active_at, self.busy_until) = (now, now + span);
+        if duration >= BUSY_TIME_MAX {
+            self.on_failure("one query has kept its service busy for long".to_string(), now);
+        }
+    }
+
+    pub(super) fn on_lost_under(&mut self, query: &[u8], now: Nanos) {
+        self.on_answer_timeout(now);
+        self.suspect = Some((query.to_vec(), now + SUSPICION_TIME));
+    }
+
+    /// Whether this query may have ended the member, which has answered nothing since.
+    pub(super) fn suspects(&self, query: &[u8], now: Nanos) -> bool {
+        self.suspect.as_ref().is_some_and(|(it, until)| now < *until && it == query)
     }
 
     /// The member has said who it is.
@@ -175,13 +223,17 @@ impl Member {
                 self.offer(&encode(&QueryChallengeResponse { session_id, encoded_credentials }));
                 return;
             }
-            SessionStatus::Open => self.state = State::Open,
+            SessionStatus::Open => {
+                self.openings += u64::from(!self.is_open());
+                self.state = State::Open;
+            }
             _ => self.state = State::connecting(now + FAILURE_BACKOFF),
         }
         self.last_status = Some(event.status);
     }
 
-    pub(super) fn on_success(&mut self) {
+    pub(super) fn on_success(&mut self, now: Nanos) {
+        (self.active_at, self.suspect) = (now, None);
         (self.last_failure, self.backoff) = (None, (Nanos(i64::MIN), FAILURE_BACKOFF));
     }
 
@@ -216,6 +268,9 @@ impl Member {
     pub(super) fn describe(&self) -> String {
         let state = match (self.last_status, &self.last_failure) {
             (None, _) => "has not responded (Aeron and earlier versions of Coracle never do)",
+            (Some(SessionStatus::Open), None) if self.is_busy(self.active_at) => {
+                "runs a slow query"
+            }
             (Some(SessionStatus::Open), None) => "has accepted the client",
             (Some(SessionStatus::Open), Some(reason)) => reason,
             (Some(SessionStatus::Full), _) => {

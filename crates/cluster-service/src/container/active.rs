@@ -19,6 +19,8 @@
 //! Whenever the service has no log and is behind the module, the state is `Recovering`: the
 //! container replays the missing part from the archive, whatever has ended the stream.
 
+mod waiting;
+
 use client::Handle;
 use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::Role;
@@ -94,6 +96,10 @@ pub(crate) struct Active {
     /// `None` before the first pass.
     queries: Option<QueryLink>,
     feed: Feed,
+    /// Whether the log may have verdicts on the handlers of the service.
+    is_typed: bool,
+    /// Where the live log was joined, until the service has executed what it has read before.
+    live_from: Option<Position>,
     /// 0, unless a simulation test has injected a bug.
     beyond_commit: i64,
 }
@@ -114,7 +120,7 @@ enum LogState {
 }
 
 impl Active {
-    pub(crate) fn new(commit: CommitPosition) -> Self {
+    pub(crate) fn new(commit: CommitPosition, is_typed: bool) -> Self {
         Self {
             commit,
             log: LogState::None,
@@ -127,6 +133,8 @@ impl Active {
             commanded_snapshot: None,
             queries: None,
             feed: Feed::default(),
+            is_typed,
+            live_from: None,
             beyond_commit: 4096 * i64::from(runtime::point::is_bug_injected("feed-uncommitted")),
         }
     }
@@ -156,7 +164,7 @@ impl Active {
         now: Now,
     ) -> Result<Work, StopReason> {
         let work = self.step(cycle, now)?.and(do_background_work(cycle, now)?);
-        let queries = self.queries.get_or_insert_with(|| QueryLink::new(cycle.config));
+        let queries = self.queries.get_or_insert_with(|| QueryLink::new(cycle.config, cycle.ports));
         queries.connect(cycle.handle, now, cycle.pending_errors);
         Ok(work.and(self.answer_queries(cycle, now)).and(self.serve_feed(cycle, now)))
     }
@@ -180,15 +188,15 @@ impl Active {
         // after the last event, within padding or an incomplete message. So the reader's position
         // is used if it is higher than that of the last event.
         let executed_position = match &self.log {
-            LogState::Reading(reader) => reader.position().max(cycle.host.event.position),
-            LogState::None | LogState::Joining(_) | LogState::Recovering(_) => {
-                cycle.host.event.position
+            LogState::Reading(reader) if cycle.host.ahead.is_empty() => {
+                reader.position().max(cycle.host.event.position)
             }
+            _ => cycle.host.event.position,
         };
         queries.answer(
             cycle.host,
             executed_position,
-            (&mut self.feed.reads, now.mono),
+            (&mut self.feed.reads, now),
             cycle.pending_errors,
         )
     }
@@ -312,6 +320,17 @@ impl Active {
     }
 
     fn step_log(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
+        if self.is_typed {
+            let waits = self.waits_for_verdicts(cycle.host);
+            cycle.host.ahead.switch(waits);
+            if !cycle.host.ahead.is_empty() {
+                return self.step_ahead(cycle, now);
+            }
+        }
+        self.step_stream(cycle, now)
+    }
+
+    fn step_stream(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
         match std::mem::replace(&mut self.log, LogState::None) {
             LogState::None => self.recover_or_join(None, cycle, now),
             LogState::Recovering(recovery) => self.recover_or_join(Some(recovery), cycle, now),
@@ -332,7 +351,7 @@ impl Active {
     ) -> Result<Work, StopReason> {
         let commit = Position(self.commit.get());
         let end = self.next_join.as_ref().map_or(commit, |join| join.position.min(commit));
-        let is_behind = self.is_standby.is_some() && cycle.host.event.position < end;
+        let is_behind = self.is_standby.is_some() && cycle.host.read_position() < end;
         if !is_behind || runtime::point::is_bug_injected("revoked-log-unread") {
             // The recovery stays until the next join, so that its replays keep their distance.
             self.log = recovery.map_or(LogState::None, LogState::Recovering);
@@ -354,7 +373,7 @@ impl Active {
 
     fn begin_join(&mut self, cycle: &CycleContext<'_>, now: Now) -> Result<Work, StopReason> {
         let Some(join) = self.next_join.take() else { return Ok(Work::NONE) };
-        let position = cycle.host.event.position;
+        let position = cycle.host.read_position();
         if join.position != position {
             let (join_position, service_position) = (join.position.0, position.0);
             return Err(StopReason::Failed(format!(
@@ -384,6 +403,8 @@ impl Active {
             JoinProgress::Reading(mut reader) => {
                 reader.continue_message(std::mem::take(&mut self.incomplete));
                 on_joined(&reader.join, cycle)?;
+                self.live_from = reader.join.is_live().then_some(position);
+                self.note_live(cycle.host);
                 self.log = LogState::Reading(reader);
             }
             // The log has probably ended before it was joined. A module of Coracle then joins it
@@ -418,9 +439,7 @@ impl Active {
             None => self.log = LogState::Reading(reader),
             Some(position) => {
                 self.incomplete = reader.into_incomplete(position);
-                // Padding, or a part of a message, may follow the last event.
-                let event = &mut cycle.host.event;
-                event.position = event.position.max(position);
+                cycle.host.on_read_to(position);
                 cycle.host.sessions.disconnect_all();
                 cycle.host.set_role(Role::Follower);
             }
@@ -527,7 +546,6 @@ fn on_joined(join: &LogToJoin, cycle: &mut CycleContext<'_>) -> Result<(), Strin
     cycle.mark.set_member_id(join.member_id);
     cycle.host.gate.set_standby(join.is_standby);
     cycle.host.follow_gate();
-    cycle.host.has_joined_live |= join.max_position == Position(i64::MAX);
     // A new leader decides by this vote what its first marker says.
     cycle.host.report_vote();
     cycle.link.acknowledge(join.position, cycle.host.event.time, ACCEPTS_SNAPSHOT_COMMANDS)?;

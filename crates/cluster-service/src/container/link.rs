@@ -104,6 +104,12 @@ pub(crate) struct LogToJoin {
     pub(crate) channel: String,
 }
 
+impl LogToJoin {
+    pub(crate) fn is_live(&self) -> bool {
+        self.max_position == Position(i64::MAX)
+    }
+}
+
 impl ModuleLink {
     pub(crate) fn new(publication: Publication, subscription: Subscription, service: i32) -> Self {
         Self {

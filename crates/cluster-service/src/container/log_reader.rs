@@ -7,6 +7,8 @@
 use client::{Action, Handle, Image, ImageAssembler, Pending, Subscription};
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::payload_length_max;
+use wire::cluster::log::ClusterActionRequest;
+use wire::message::Message as _;
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::ChannelUri;
 
@@ -53,7 +55,7 @@ impl IncompleteMessage {
         set_term_length(image, host, link, handle);
         let progress = read_events((image, &mut self.assembler), limit, host, link, handle)?;
         self.position = image.position();
-        host.event.position = host.event.position.max(self.position);
+        host.on_read_to(self.position);
         Ok(progress)
     }
 }
@@ -261,7 +263,7 @@ impl LogReader {
         self.subscription.update();
         let (image, assembler) = (&mut self.image, &mut self.assembler);
         if image.is_closed() {
-            let last_position = self.image_position.unwrap_or(host.event.position);
+            let last_position = self.image_position.unwrap_or_else(|| host.read_position());
             let end = Some(last_position.min(self.join.max_position));
             return Ok(Progress { end, ..Progress::default() });
         }
@@ -294,6 +296,10 @@ fn read_events(
     handle: &Handle,
 ) -> Result<Progress, String> {
     let mut progress = Progress::default();
+    if host.ahead.takes() {
+        progress.fragments = read_ahead((image, assembler), bound, host);
+        return Ok(progress);
+    }
     let mut failure = None;
     progress.fragments = image.bounded_controlled_poll(bound, FRAGMENT_LIMIT, |fragment| {
         assembler.on_fragment_controlled(fragment, |message| {
@@ -316,6 +322,40 @@ fn read_events(
     failure.map_or(Ok(progress), Err)
 }
 
+#[inline(never)]
+fn read_ahead(
+    (image, assembler): (&mut Image, &mut ImageAssembler),
+    bound: Position,
+    host: &mut Host,
+) -> usize {
+    image.bounded_controlled_poll(bound, FRAGMENT_LIMIT, |fragment| {
+        assembler.on_fragment_controlled(fragment, |message| {
+            host.read_ahead(message.payload(), message.position());
+            // The position after a request for a snapshot has to be that of the snapshot.
+            let is_action = ClusterActionRequest::decode(message.payload()).is_ok();
+            if is_action { Action::Break } else { Action::Continue }
+        })
+    })
+}
+
+/// Like [`LogReader::poll`], for the entries that were read ahead and are due.
+pub(super) fn execute_due(
+    host: &mut Host,
+    link: &mut ModuleLink,
+    handle: &Handle,
+) -> Result<Progress, String> {
+    let mut progress = Progress::default();
+    while progress.fragments < FRAGMENT_LIMIT && host.ahead.has_due() {
+        progress.fragments += 1;
+        let flow = after_event(host.execute_next(handle)?, host, link)?;
+        if !matches!(flow, Flow::Continue) {
+            progress.is_snapshot_due = matches!(flow, Flow::Snapshot);
+            break;
+        }
+    }
+    Ok(progress)
+}
+
 /// How a pass continues after an event.
 enum Flow {
     Continue,
@@ -333,7 +373,15 @@ fn handle_event(
     position: Position,
     handle: &Handle,
 ) -> Result<Flow, String> {
-    let outcome = host.on_log(message, position, Some(handle))?;
+    after_event(host.on_log(message, position, Some(handle))?, host, link)
+}
+
+#[inline(always)]
+fn after_event(
+    outcome: EventOutcome,
+    host: &mut Host,
+    link: &mut ModuleLink,
+) -> Result<Flow, String> {
     if host.has_failed() || host.sessions.is_waiting() {
         return Ok(Flow::Pause);
     }

@@ -65,7 +65,7 @@ impl LogRecovery {
             }
             Step::LookUp { result, .. } => match result.try_recv() {
                 Ok(Ok(id)) => {
-                    let range = (host.event.position, end);
+                    let range = (host.read_position(), end);
                     Step::Read(Playback::of_log(id, range, alias(config.service_id)))
                 }
                 Err(TryRecvError::Empty) if now.mono < self.deadline => {

@@ -142,7 +142,7 @@ impl ServiceMark {
 
     /// Adds an error to the error log in the file, or increases the count of an equal one.
     pub(crate) fn record_error(&mut self, now: Now, text: &str) {
-        self.mark.record_error(now, text);
+        self.mark.record_error(now, &runtime::event_log::printable(text));
     }
 
     /// Records an orderly end, so that the next container can start at once.

@@ -24,31 +24,36 @@ pub(crate) mod log_reader;
 mod log_recovery;
 pub(crate) mod mark;
 pub(crate) mod playback;
+mod preparing;
 pub(crate) mod query_link;
+mod query_load;
+mod reload;
 mod resource;
 pub(crate) mod service_client;
 
-use client::{Client, Connecting, Handle, Pending, Publication, Subscription};
+use client::{Client, Connecting, Handle};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 use wire::cluster::fingerprint::Receipt;
-use wire::position::{Position, StreamId};
+use wire::position::Position;
 
 use crate::container::active::{Active, CycleContext, StopReason};
 use crate::container::config::Config;
 use crate::container::counters::{
-    CommitPosition, ContainerCounters, GaugeCounters, PendingCounters, RecoveryState,
-    is_restart_requested, next_search_time,
+    CommitPosition, ContainerCounters, GaugeCounters, RecoveryState, is_restart_requested,
+    next_search_time,
 };
 use crate::container::event_log::{Activity, ServiceEvents};
 use crate::container::later_snapshot::LaterSnapshot;
 use crate::container::link::ModuleLink;
 use crate::container::mark::{MarkFileError, ServiceMark};
-use crate::container::resource::Resource;
+use crate::container::preparing::Preparing;
+use crate::container::reload::Reload;
 use crate::container::service_client::ServiceClient;
 use crate::fingerprints::Gate;
 use crate::fingerprints::receipt::{self, Receipts};
 use crate::host::Host;
+use crate::host::failures::Verdict;
 use crate::managed::read_skips;
 use crate::service::ClusteredService;
 use crate::snapshot::archive::SnapshotLoad;
@@ -84,7 +89,9 @@ pub struct Container {
     phase: Phase,
     /// Errors that are not in the error log yet.
     pending_errors: Vec<String>,
-    /// For the stage `LaterSnapshot`, which takes it.
+    /// The verdicts for which the service has started again, the newest first.
+    missed: Vec<Verdict>,
+    /// For the stage `LaterSnapshot` or `Reload`, which takes it.
     commit: Option<CommitPosition>,
     /// The receipt that this build had left, and has removed for the time that it runs.
     earlier_receipt: Option<Receipt>,
@@ -95,15 +102,6 @@ enum Phase {
     Preparing(Box<Preparing>),
     Running(Box<Running>),
     Ended,
-}
-
-struct Preparing {
-    client: Client,
-    counters: PendingCounters,
-    /// The counters, once the driver has created all of them.
-    ready_counters: Option<ContainerCounters>,
-    publication: Resource<Publication>,
-    subscription: Resource<Subscription>,
 }
 
 struct Running {
@@ -124,13 +122,16 @@ enum Stage {
     Loading { commit: CommitPosition, load: Box<SnapshotLoad> },
     Active(Box<Active>),
     LaterSnapshot(Box<LaterSnapshot>),
+    Reload(Box<Reload>),
     Ending { deadline: Nanos, halt: Halt },
 }
 
 impl Stage {
     fn activity(&self) -> Activity {
         match self {
-            Self::Recovering { .. } | Self::LaterSnapshot(_) => Activity::AwaitingModule,
+            Self::Recovering { .. } | Self::LaterSnapshot(_) | Self::Reload(_) => {
+                Activity::AwaitingModule
+            }
             Self::Loading { .. } => Activity::LoadingSnapshot,
             Self::Active(active) if active.is_taking_snapshot() => Activity::TakingSnapshot,
             Self::Active(_) => Activity::Active,
@@ -179,6 +180,7 @@ impl Container {
             client: ServiceClient::default(),
             phase,
             pending_errors: Vec::new(),
+            missed: Vec::new(),
             commit: None,
             earlier_receipt,
         })
@@ -261,61 +263,6 @@ impl Container {
             let path = receipt::path(&self.config);
             self.mark.record_error(now, &format!("{}: {error}", path.display()));
         }
-    }
-
-    fn prepare(&self, client: Client) -> Preparing {
-        Preparing {
-            counters: PendingCounters::new(&client, &self.config),
-            ready_counters: None,
-            publication: Resource::Pending(self.add_publication(&client)),
-            subscription: Resource::Pending(self.add_subscription(&client)),
-            client,
-        }
-    }
-
-    fn add_publication(&self, client: &Client) -> Pending<Publication> {
-        let stream_id = StreamId(self.config.consensus_module_stream_id);
-        client.add_publication(&self.config.control_channel, stream_id)
-    }
-
-    fn add_subscription(&self, client: &Client) -> Pending<Subscription> {
-        let stream_id = StreamId(self.config.service_stream_id);
-        client.add_subscription(&self.config.control_channel, stream_id)
-    }
-
-    fn step_preparing(&mut self, mut preparing: Box<Preparing>, now: Now) -> Result<Work, Halt> {
-        let work = preparing.client.do_work(now).map_err(failed)?;
-        if preparing.ready_counters.is_none() {
-            preparing.ready_counters = preparing.counters.poll().map_err(failed)?;
-        }
-        // `&` instead of `&&`, so that each pass polls both.
-        let Preparing { client, publication, subscription, .. } = &mut *preparing;
-        let is_open = publication.poll(now, || self.add_publication(client))?
-            & subscription.poll(now, || self.add_subscription(client))?;
-        if !is_open || preparing.ready_counters.is_none() {
-            self.phase = Phase::Preparing(preparing);
-            return Ok(work);
-        }
-        let Preparing { client, ready_counters, publication, subscription, .. } = *preparing;
-        let (Some(counters), Resource::Ready(publication), Resource::Ready(subscription)) =
-            (ready_counters, publication, subscription)
-        else {
-            unreachable!("streams and counters are ready");
-        };
-        let handle = client.handle();
-        self.host.set_aeron(handle.clone());
-        self.client.set(client);
-        self.phase = Phase::Running(Box::new(Running {
-            handle,
-            counters,
-            gauges: GaugeCounters::default(),
-            link: ModuleLink::new(publication, subscription, self.config.service_id),
-            files: SnapshotFiles::new(&self.config, &self.ports),
-            stalls: StallTracker::new(self.config.cycle_threshold),
-            full_pass_timer: FullPassTimer::relaxed(),
-            stage: Stage::Recovering { search_at: now.mono },
-        }));
-        Ok(work.and(Work::done(1)))
     }
 
     fn run(&mut self, running: &mut Running, now: Now) -> Result<Work, Halt> {
@@ -434,6 +381,7 @@ impl Container {
                 Ok((Stage::Active(active), work))
             }
             Stage::LaterSnapshot(stage) => self.step_later_snapshot(stage, running, now),
+            Stage::Reload(stage) => self.step_reload(stage, running, now),
             Stage::Ending { deadline, halt } => {
                 let (sent, is_flushed) = running.link.flush(&mut self.host.requests)?;
                 // Once everything is sent, the container halts without waiting for the deadline.
@@ -488,12 +436,14 @@ impl Container {
                 Err(cause) => return self.fail_start(cause, running, now),
             }
         }
+        self.host.prepare_handlers(&self.missed);
         self.host.on_start();
         if let Some(cause) = self.host.take_failure() {
             return self.fail_start(format!("service did not start: {cause}"), running, now);
         }
         self.host.report_vote();
-        let (event, mut active) = (self.host.event, Box::new(Active::new(commit)));
+        let (event, is_typed) = (self.host.event, self.host.managed().is_some());
+        let mut active = Box::new(Active::new(commit, is_typed));
         active.skip_earlier_commands(&mut running.link)?;
         running.link.acknowledge(event.position, event.time, handle.client_id().0)?;
         Ok((Stage::Active(active), Work::done(1)))
@@ -526,7 +476,9 @@ impl Container {
                 Stage::Ending { deadline, halt: Halt::Terminated }
             }
             StopReason::Failed(cause) => {
-                if let Some(stage) = self.seek_later_snapshot(&cause, true, now) {
+                let reload = self.ask_for_reload(&cause, now);
+                if let Some(stage) = reload.or_else(|| self.seek_later_snapshot(&cause, true, now))
+                {
                     return stage;
                 }
                 self.pending_errors.push(cause.clone());
@@ -538,7 +490,7 @@ impl Container {
     fn record_pending_errors(&mut self, counters: &mut ContainerCounters, now: Now) {
         self.pending_errors
             .extend(self.host.requests.take_refused().map(|error| error.to_string()));
-        for error in self.pending_errors.drain(..) {
+        for error in self.host.failures.errors.drain(..).chain(self.pending_errors.drain(..)) {
             counters.errors.add(1);
             self.mark.record_error(now, &error);
         }
@@ -562,7 +514,8 @@ impl Agent for Container {
 
     fn on_close(&mut self, now: Now) {
         let has_failed = matches!(&self.phase, Phase::Running(running)
-            if matches!(running.stage, Stage::Ending { halt: Halt::Failed(_), .. }));
+            if matches!(running.stage,
+                Stage::Ending { halt: Halt::Failed(_), .. } | Stage::Reload(_)));
         match &mut self.phase {
             Phase::Preparing(preparing) => preparing.client.close(),
             Phase::Running(_) => {

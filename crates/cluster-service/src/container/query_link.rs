@@ -5,13 +5,16 @@
 //! control limits how many queries wait.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use client::{
     Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
-use runtime::{Nanos, Now, Work};
+use runtime::background::Workers;
+use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits};
 use wire::cluster::ingress::SESSION_HEADER_LENGTH;
+use wire::cluster::query::load::{BUSY, QueryBegun};
 use wire::cluster::query::{
     AnswerStatus, ServiceAnswer, ServiceQuery, answer_stream, encode_into, query_stream,
 };
@@ -21,12 +24,15 @@ use wire::numbered::envelope::{Envelope, is_gateway, is_member};
 use wire::position::{Position, StreamId};
 
 use crate::container::config::Config;
+use crate::container::query_load::QueryLoad;
 use crate::feed::reads::Reads;
 use crate::host::Host;
 use crate::interface::query::{Query, QueryError};
 
 /// Maximum number of fragments that one pass reads, so that queries delay the log only briefly.
 const FRAGMENT_LIMIT: usize = 64;
+/// Once the queries of a pass have taken this long, the log has its turn.
+const TURN: Nanos = Nanos::from_millis(5);
 /// Time until a stream that the driver has refused is requested again.
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Maximum length in bytes of the reason for a refusal; the rest is cut off.
@@ -46,6 +52,13 @@ pub(crate) struct QueryLink {
     queries: Stream<Subscription>,
     answers: Stream<ExclusivePublication>,
     assembler: FragmentAssembler,
+    desk: Desk,
+}
+
+/// Turns queries into answers.
+struct Desk {
+    workers: Arc<dyn Workers>,
+    load: QueryLoad,
     /// The buffer into which the service writes.
     answer: Vec<u8>,
     /// An encoded answer that is not sent yet; otherwise empty.
@@ -86,17 +99,21 @@ impl<T> Stream<T> {
 }
 
 impl QueryLink {
-    pub(crate) const fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config, ports: &Ports) -> Self {
         Self {
             query_stream: query_stream(config.service_stream_id, config.service_id),
             answer_stream: answer_stream(config.service_stream_id),
             queries: Stream::RequestAt(Nanos(i64::MIN)),
             answers: Stream::RequestAt(Nanos(i64::MIN)),
             assembler: FragmentAssembler::new(),
-            answer: Vec::new(),
-            unsent: Vec::new(),
-            held: VecDeque::new(),
-            held_bytes: 0,
+            desk: Desk {
+                workers: Arc::clone(&ports.workers),
+                load: QueryLoad::default(),
+                answer: Vec::new(),
+                unsent: Vec::new(),
+                held: VecDeque::new(),
+                held_bytes: 0,
+            },
         }
     }
 
@@ -126,11 +143,11 @@ impl QueryLink {
 
     /// Returns false while an earlier answer is unsent.
     pub(crate) fn send(&mut self, answer: &ServiceAnswer<'_>) -> bool {
-        let (Stream::Open(answers), []) = (&mut self.answers, &self.unsent[..]) else {
+        let (Stream::Open(answers), []) = (&mut self.answers, &self.desk.unsent[..]) else {
             return false;
         };
-        encode_into(answer, &mut self.unsent);
-        flush(answers, &mut self.unsent);
+        encode_into(answer, &mut self.desk.unsent);
+        flush(answers, &mut self.desk.unsent);
         true
     }
 
@@ -140,62 +157,140 @@ impl QueryLink {
         &mut self,
         host: &mut Host,
         executed_position: Position,
-        (reads, now): (&mut Reads, Nanos),
+        (reads, now): (&mut Reads, Now),
         errors: &mut Vec<String>,
     ) -> Work {
         let Self { queries: Stream::Open(queries), answers: Stream::Open(answers), .. } = self
         else {
             return Work::NONE;
         };
-        let (assembler, answer, unsent) = (&mut self.assembler, &mut self.answer, &mut self.unsent);
-        let (held, held_bytes) = (&mut self.held, &mut self.held_bytes);
-        while flush(answers, unsent)
-            && held.front().is_some_and(|it| host.gate.releases(it.0))
-            && let Some((_, released)) = held.pop_front()
-        {
-            (*held_bytes, *unsent) = (*held_bytes - released.len(), released);
-        }
-        if !unsent.is_empty() || host.has_failed() {
+        let desk = &mut self.desk;
+        if !desk.release(answers, host) || host.has_failed() {
             return Work::NONE;
         }
-        let last_event = host.gate.last_event();
-        let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;
-        Work::done(queries.controlled_poll(FRAGMENT_LIMIT, |fragment| {
-            assembler.on_fragment_controlled(fragment, |message| {
+        let (mut spent, mut is_idle) = (Nanos(0), true);
+        let count = queries.controlled_poll(FRAGMENT_LIMIT, |fragment| {
+            self.assembler.on_fragment_controlled(fragment, |message| {
                 let Ok(request) = ServiceQuery::decode(message.payload()) else {
                     errors.push("invalid query from the consensus module".to_string());
                     return Action::Continue;
                 };
-                let has_room = unsent.is_empty() && *held_bytes < HELD_BYTES_MAX;
+                // An earlier module sends no time.
+                let sent = Some(Nanos(message.reserved_value())).filter(|it| it.0 != 0);
+                is_idle = false;
+                let has_room = desk.unsent.is_empty() && desk.held_bytes < HELD_BYTES_MAX;
                 if request.read_position > executed_position.0 || !has_room {
                     return Action::Abort;
                 }
-                let ServiceQuery { session_id, query_id, .. } = request;
-                let output = (&mut *answer, length_max);
-                let Some(status) = route(host, &request, (reads, now), output, errors) else {
-                    return Action::Continue;
+                let status = match route(host, &request, (reads, now.mono), &mut desk.answer) {
+                    Route::Later => return Action::Continue,
+                    Route::Container(status) => status,
+                    Route::Service(request) => {
+                        let times = (sent, Nanos(now.epoch.0) + spent);
+                        let Some((status, duration)) = desk.run(host, &request, answers, times)
+                        else {
+                            return Action::Abort;
+                        };
+                        spent = spent + duration;
+                        status
+                    }
                 };
-                let (log_position, payload) = (host.event.position.0, &answer[..]);
-                let message = ServiceAnswer { session_id, query_id, log_position, status, payload };
-                encode_into(&message, unsent);
-                if !host.gate.releases(last_event) {
-                    *held_bytes += unsent.len();
-                    held.push_back((last_event, std::mem::take(unsent)));
+                desk.queue_answer(host, &request, status, sent.is_some());
+                match spent < TURN && flush(answers, &mut desk.unsent) {
+                    true => Action::Continue,
+                    false => Action::Break,
                 }
-                if flush(answers, unsent) { Action::Continue } else { Action::Break }
             })
-        }))
+        });
+        if is_idle {
+            desk.load.on_idle();
+        }
+        Work::done(count)
     }
 }
 
-/// Tells the container's queries from those of the service. `None` if the answer comes later.
-fn route(
+impl Desk {
+    /// Sends the answers that may leave. Returns false if one has found no room.
+    #[inline]
+    fn release(&mut self, answers: &mut ExclusivePublication, host: &Host) -> bool {
+        while flush(answers, &mut self.unsent)
+            && self.held.front().is_some_and(|it| host.gate.releases(it.0))
+            && let Some((_, released)) = self.held.pop_front()
+        {
+            (self.held_bytes, self.unsent) = (self.held_bytes - released.len(), released);
+        }
+        self.unsent.is_empty()
+    }
+
+    /// Calls the service, unless the query is no longer worth it. Also returns the time of the
+    /// call; `None` if the module cannot be told of it yet.
+    fn run(
+        &mut self,
+        host: &mut Host,
+        request: &ServiceQuery<'_>,
+        answers: &mut ExclusivePublication,
+        (sent, now): (Option<Nanos>, Nanos),
+    ) -> Option<(AnswerStatus, Nanos)> {
+        let id = (request.session_id, request.query_id);
+        if let Some(sent) = sent {
+            if !self.load.admits(id, sent, now) {
+                BUSY.as_bytes().clone_into(&mut self.answer);
+                return Some((AnswerStatus::Unavailable, Nanos(0)));
+            }
+            encode_into(&begun(host, request, now.0), &mut self.answer);
+            flush(answers, &mut self.answer).then_some(())?;
+        }
+        let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;
+        let began = self.workers.stopwatch();
+        let status = execute(host, request, (&mut self.answer, length_max));
+        let duration = self.workers.stopwatch() - began;
+        self.load.on_answered(id, duration, now + duration);
+        Some((status, duration))
+    }
+
+    fn queue_answer(
+        &mut self,
+        host: &Host,
+        request: &ServiceQuery<'_>,
+        status: AnswerStatus,
+        is_watched: bool,
+    ) {
+        let &ServiceQuery { session_id, query_id, .. } = request;
+        let (log_position, payload) = (host.event.position.0, &self.answer[..]);
+        let message = ServiceAnswer { session_id, query_id, log_position, status, payload };
+        encode_into(&message, &mut self.unsent);
+        let last_event = host.gate.last_event();
+        if !host.gate.releases(last_event) {
+            self.held_bytes += self.unsent.len();
+            self.held.push_back((last_event, std::mem::take(&mut self.unsent)));
+            if is_watched {
+                encode_into(&begun(host, request, 0), &mut self.unsent);
+            }
+        }
+    }
+}
+
+const fn begun(host: &Host, request: &ServiceQuery<'_>, epoch_ns: i64) -> QueryBegun {
+    let &ServiceQuery { session_id, query_id, .. } = request;
+    QueryBegun { session_id, query_id, epoch_ns, service_id: host.event.service_id }
+}
+
+/// Who answers a query.
+enum Route<'a> {
+    Container(AnswerStatus),
+    /// The feed, when it has events.
+    Later,
+    /// With the principal and the payload that the service sees.
+    Service(ServiceQuery<'a>),
+}
+
+/// Tells the container's queries from those of the service.
+fn route<'a>(
     host: &mut Host,
-    request: &ServiceQuery<'_>,
+    request: &ServiceQuery<'a>,
     (reads, now): (&mut Reads, Nanos),
-    (answer, max): (&mut Vec<u8>, usize),
-    errors: &mut Vec<String>,
-) -> Option<AnswerStatus> {
+    answer: &mut Vec<u8>,
+) -> Route<'a> {
     let bare = Envelope { payload: request.payload, ..Envelope::default() };
     let envelope = Envelope::decode(request.payload).unwrap_or(bare);
     let own = FeedMessage::decode(envelope.payload).ok().flatten();
@@ -205,7 +300,7 @@ fn route(
             if !is_member(principal) && !host.agrees(|it| it.may_read_feed(principal)) {
                 (AnswerStatus::Refused, "the service does not let this principal read its feed")
             } else if reads.add(request, read, now) {
-                return None;
+                return Route::Later;
             } else {
                 (AnswerStatus::Unavailable, "too many reads of the feed are waiting")
             }
@@ -221,23 +316,22 @@ fn route(
                 &ServiceTraits { magic: !MAGIC, is_typed, accepts_callers, is_gateway },
                 answer,
             );
-            return Some(AnswerStatus::Answered);
+            return Route::Container(AnswerStatus::Answered);
         }
         (Some(encoded_principal), _) => {
             let request = ServiceQuery { encoded_principal, payload: envelope.payload, ..*request };
-            return Some(execute(host, &request, (answer, max), errors));
+            return Route::Service(request);
         }
     };
     reason.as_bytes().clone_into(answer);
-    Some(status)
+    Route::Container(status)
 }
 
 /// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.
 fn execute(
-    host: &Host,
+    host: &mut Host,
     request: &ServiceQuery<'_>,
     (answer, max): (&mut Vec<u8>, usize),
-    errors: &mut Vec<String>,
 ) -> AnswerStatus {
     let (message, principal) = (request.payload, request.encoded_principal);
     let query = Query { message, principal, position: host.event.position, time: host.event.time };
@@ -248,7 +342,7 @@ fn execute(
         Ok(Err(error @ QueryError::Unsupported)) => (AnswerStatus::Unsupported, error.to_string()),
         Ok(Err(QueryError::Refused(reason))) => (AnswerStatus::Refused, reason),
         Err(panic) => {
-            errors.push(format!("the service panicked in query: {panic}"));
+            host.failures.log_panic(format!("the service panicked in query: {panic}"));
             (AnswerStatus::Refused, QueryError::PANICKED.to_string())
         }
     };

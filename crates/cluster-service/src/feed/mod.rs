@@ -110,6 +110,7 @@ impl Feed {
             next_review = now.mono + if is_reported { REVIEW_INTERVAL } else { REVIEW_DELAY };
         }
         self.next_review = Some(next_review);
+        cycle.host.tail.is_in_doubt = !cycle.host.gate.releases(cycle.host.gate.last_event());
         let events = (&cycle.host.tail, cycle.files.keeper.as_deref_mut());
         work.and(self.reads.serve(events, (cycle.config.feed_rate, now.mono), send))
             .due(next_review)

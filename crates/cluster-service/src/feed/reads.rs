@@ -126,7 +126,7 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, keeper: Option<&'a mut Keeper>
         _ => number.max(0),
     };
     // Another member may have released more.
-    if newest < after && newest < tail.newest() {
+    if newest < after && (newest < tail.newest() || tail.is_in_doubt && waiting.is_current) {
         return Lookup::Lacking;
     }
     if after < chunk.before.number {
@@ -183,5 +183,21 @@ fn first_kept(keeper: &Keeper, mut after: i64, skips_tried: bool) -> (i64, Optio
             Some(Place::Lacking { until, is_tried: true }) if skips_tried => until,
             place => return (after, place),
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_whose_state_is_in_doubt_does_not_deny_an_event() {
+        let read = FeedRead { magic: 0, number: 1, checksum: 7, start: Start::Place, offset: 0 };
+        let read =
+            Waiting { session_id: 1, query_id: 1, is_current: true, read, deadline: Nanos(0) };
+        let mut tail = Tail::default();
+        assert!(matches!(look_up(&read, &tail, None), Lookup::Page(PageStatus::OtherHistory, ..)));
+        tail.is_in_doubt = true;
+        assert!(matches!(look_up(&read, &tail, None), Lookup::Lacking));
     }
 }

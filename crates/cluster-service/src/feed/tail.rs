@@ -19,12 +19,14 @@ pub(crate) struct Tail {
     pub(crate) chunk_length: usize,
     /// Events after this number wait for a fingerprint. They are neither served nor stored.
     pub(crate) released: i64,
+    /// Whether the state waits for a fingerprint. It may then lack events that a quorum has.
+    pub(super) is_in_doubt: bool,
 }
 
 impl Default for Tail {
     fn default() -> Self {
         let (open, sealed) = Default::default();
-        Self { open, sealed, chunk_length: 1 << 20, released: i64::MAX }
+        Self { open, sealed, chunk_length: 1 << 20, released: i64::MAX, is_in_doubt: false }
     }
 }
 

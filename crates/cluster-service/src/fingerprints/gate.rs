@@ -1,6 +1,8 @@
 //! [`Gate`]: what the markers and fingerprints of the log mean for one service. It does no I/O.
 
-use wire::cluster::fingerprint::{Fingerprint, Marker, Receipt, SnapshotFingerprint, StateVote};
+use wire::cluster::fingerprint::{
+    Failed, Fingerprint, Marker, Receipt, SnapshotFingerprint, StateVote,
+};
 use wire::cluster::rules::FORMAT;
 use wire::position::Position;
 
@@ -59,6 +61,11 @@ pub struct Gate {
     /// The build of a receipt that the log has reached, and how the state differed there.
     receipt_build: i64,
     refuted: Option<Difference>,
+    /// The positions of the handlers that have failed here and are not confirmed, ascending.
+    failures: Vec<i64>,
+    last_failed_entry: Position,
+    /// The last build for which the gate was open.
+    last_build: i64,
 }
 
 impl Gate {
@@ -92,7 +99,8 @@ impl Gate {
     /// Whether output leaves at once.
     #[must_use]
     pub const fn is_open(&self) -> bool {
-        !self.is_active() || !self.has_hash || self.released_build == self.build && !self.is_standby
+        let is_released = self.released_build == self.build && !self.is_standby;
+        !self.is_active() || !self.has_hash || is_released && self.failures.is_empty()
     }
 
     /// Whether more than [`Self::on_command`] has to precede the next event.
@@ -131,6 +139,51 @@ impl Gate {
         self.last_command = position;
     }
 
+    /// The handler at `position` has panicked, and was undone. Other members may have executed it,
+    /// so the gate closes. `event_count` is that before the handler. Returns whether this is the
+    /// first failure since the last marker.
+    pub fn on_failure(&mut self, position: i64, event_count: i64) -> bool {
+        if self.is_open() {
+            self.released_event_count = event_count;
+        }
+        let is_first = self.marked_failures().len() == self.failures.len();
+        self.failures.extend(self.is_active().then_some(position));
+        is_first
+    }
+
+    /// The first failure that is not confirmed.
+    #[must_use]
+    pub fn first_failure(&self) -> Option<i64> {
+        self.marked_failures().first().copied()
+    }
+
+    /// What precedes the vote at the last marker.
+    pub fn failures(&self, service_id: i32) -> impl Iterator<Item = Failed> {
+        let marker_position = self.marker.unwrap_or_default().0.0;
+        self.marked_failures().chunk_by(|one, other| one / 64 == other / 64).map(move |group| {
+            let mask = group.iter().fold(0, |mask, it| mask | 1 << (it - group[0]));
+            Failed { marker_position, position: group[0], mask, service_id }
+        })
+    }
+
+    /// Returns a handler that has succeeded here, although the entry at `position` calls it failed.
+    pub fn on_failed_entry(&mut self, failed: &Failed, position: Position) -> Option<i64> {
+        self.last_failed_entry = position;
+        let mut unconfirmed = failed.positions().filter(|it| *it > self.confirmed.0.0);
+        unconfirmed.find(|it| self.failures.binary_search(it).is_err())
+    }
+
+    /// Whether the cluster has last answered with another build.
+    #[must_use]
+    pub const fn is_new_build(&self) -> bool {
+        self.last_build != self.build
+    }
+
+    fn marked_failures(&self) -> &[i64] {
+        let marker = self.marker.unwrap_or_default().0;
+        &self.failures[..self.failures.partition_point(|it| *it < marker.0)]
+    }
+
     /// A session has opened or closed.
     pub const fn on_session_event(&mut self, position: Position) {
         self.last_other = position;
@@ -156,6 +209,13 @@ impl Gate {
         self.receipt.as_ref()
     }
 
+    /// The position of a receipt for the present state. A repaired build can come to that state
+    /// only once it has read which handlers have failed.
+    #[must_use]
+    pub fn receipt_position(&self) -> Position {
+        self.last_event().max(self.last_failed_entry)
+    }
+
     /// Called once `position` is at or beyond the receipt, with the kind of hash that it has.
     pub fn check_receipt(&mut self, position: Position, hash: Option<i64>) {
         // A receipt between two events is of another log.
@@ -176,7 +236,8 @@ impl Gate {
     #[must_use]
     pub fn needs_receipts(&self) -> bool {
         let has_answered = [self.released_build, self.answered_by].contains(&self.build);
-        has_answered && self.is_active() && self.has_hash && !self.is_standby
+        let may_answer = !self.is_standby && self.failures.is_empty();
+        has_answered && self.is_active() && self.has_hash && may_answer
     }
 
     /// `state` is the present one.
@@ -222,7 +283,11 @@ impl Gate {
             }
             (self.confirmed, self.answered_by) = ((position, hashes.0), 0);
             self.refuted.take_if(|it| it.position < position);
-            self.released_event_count = state.event_count;
+            self.released_event_count = self.released_event_count.max(state.event_count);
+            self.failures.drain(..self.marked_failures().len());
+        }
+        if fingerprint.build != 0 {
+            self.last_build = fingerprint.build;
         }
         if self.released_build == 0 {
             self.released_build = fingerprint.build;
@@ -247,7 +312,7 @@ impl Gate {
             service_id: 0,
             member_id: -1,
             cluster_id: -1,
-            rules: state.rules,
+            rules: state.rules | self.first_failure().map_or(0, |_| StateVote::HAS_FAILURES),
             format: self.format,
             newest_format: FORMAT.cast_signed(),
             has_hash: self.has_hash,
@@ -273,6 +338,7 @@ impl Gate {
     /// Precedes [`Self::on_start`].
     pub const fn restore(&mut self, record: &SnapshotFingerprint) {
         (self.format, self.released_build) = (record.format, record.released_build);
+        self.last_build = record.released_build;
     }
 
     /// The own build.

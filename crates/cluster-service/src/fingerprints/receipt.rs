@@ -9,6 +9,7 @@ use memory::buffer::AtomicBuffer;
 use runtime::files::{Files, Mapping};
 use wire::cluster::fingerprint::{RECEIPT_FILE_LENGTH, RECEIPT_LENGTH, Receipt};
 
+use crate::managed::HandlerMark;
 use crate::{Config, StateHasher};
 
 /// The receipt of an orderly end. It is synced, so its build removes it durably before it starts.
@@ -55,6 +56,10 @@ impl Receipts {
         this.next_slot = usize::from(first > second);
         this.newest = running[1 - this.next_slot];
         Ok(Some(this))
+    }
+
+    pub(crate) fn handler_mark(&self) -> HandlerMark {
+        HandlerMark::new(AtomicBuffer::new(self.mapping.region().clone()))
     }
 
     /// The receipt that reaches furthest.

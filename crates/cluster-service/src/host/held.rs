@@ -13,7 +13,7 @@ const PATIENCE: Nanos = Nanos::from_secs(1);
 pub(super) type Message = (ClusterSessionId, Vec<u8>);
 
 /// Messages in the order in which the service has sent them. They are copied and allocated, but
-/// only while the members run different builds.
+/// only while the members run different builds, and after a handler has failed.
 #[derive(Default)]
 pub(crate) struct Held {
     messages: Vec<Message>,

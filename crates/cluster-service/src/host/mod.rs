@@ -4,8 +4,10 @@
 //! `log_reader` reads the log and passes the events to the host. The host uses the driver only to
 //! open the channels to clients.
 
+pub(crate) mod failures;
 mod held;
 mod past;
+pub(crate) mod read_ahead;
 mod running_time;
 pub(crate) mod session;
 mod snapshot;
@@ -34,9 +36,11 @@ use crate::container::config::Config;
 use crate::feed::tail::Tail;
 use crate::fingerprints::receipt::Receipts;
 use crate::fingerprints::{Gate, State};
+use crate::host::failures::Failures;
+use crate::host::read_ahead::ReadAhead;
 use crate::host::session::{Session, Sessions};
 use crate::interface::query::{Query, QueryError};
-use crate::managed::{self, Managed};
+use crate::managed::{self, HandlerMark, Managed, panic_text};
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
 use crate::snapshot::pieces::Joiner;
@@ -99,6 +103,9 @@ pub(crate) struct Host {
     has_receipts_work: bool,
     /// Set when the service is informed of its end.
     pub(crate) receipt: Option<Receipt>,
+    pub(crate) failures: Failures,
+    pub(crate) ahead: ReadAhead,
+    handler_mark: HandlerMark,
 }
 
 impl Host {
@@ -142,6 +149,9 @@ impl Host {
             writes_receipts: false,
             has_receipts_work: false,
             receipt: None,
+            failures: Failures::default(),
+            ahead: ReadAhead::default(),
+            handler_mark: HandlerMark::default(),
         }
     }
 
@@ -294,7 +304,7 @@ impl Host {
         answer: &mut Vec<u8>,
     ) -> Result<Result<(), QueryError>, String> {
         catch_unwind(AssertUnwindSafe(|| self.service.query(query, answer)))
-            .map_err(|panic| panic_text(&*panic).to_string())
+            .map_err(|panic| panic_text(&*panic))
     }
 
     /// False if the service panics.
@@ -352,6 +362,7 @@ impl Host {
     fn report_state_hash(&mut self) {
         self.next_hash_time = next_hash_time(self.event.time, self.event.time_unit);
         self.on_second();
+        self.handler_mark.on_passed(self.event.position.0);
         if !self.gate.is_active() {
             let state = self.state();
             self.report_hash(state);
@@ -393,13 +404,16 @@ impl Host {
             }
             Log::TimerEvent(event) => {
                 self.event.time = event.timestamp;
-                let timer = TimerId(event.correlation_id);
+                let (timer, event_count) = (TimerId(event.correlation_id), self.tail.newest());
                 self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
                     service.on_timer(cluster, timer)
                 });
+                self.note_failed_handlers(event_count);
                 self.after_command(position);
-                if Signal::of(timer.0).is_some_and(|signal| signal != Signal::Alarm) {
-                    self.report_rules();
+                match Signal::of(timer.0) {
+                    None | Some(Signal::Alarm | Signal::MoreTimers(_)) => {}
+                    Some(Signal::Skipped(at)) if self.has_failed() => self.on_missed_skip(at),
+                    Some(_) => self.report_rules(),
                 }
             }
             Log::SessionOpenEvent(event) => self.on_session_open(&event, handle)?,
@@ -463,6 +477,7 @@ impl Host {
 
     #[inline(always)]
     fn deliver(&mut self, session: Option<ClusterSessionId>, payload: &[u8]) {
+        let event_count = self.tail.newest();
         let result =
             self.try_call(|service, cluster| service.on_session_message(cluster, session, payload));
         if let Err(panic) = result {
@@ -471,6 +486,7 @@ impl Host {
             let method = format!("on_session_message ({} bytes from {sender})", payload.len());
             self.on_panic(&method, &*panic);
         }
+        self.note_failed_handlers(event_count);
         if self.has_receipts_work {
             self.after_command(self.event.position);
         }
@@ -558,11 +574,6 @@ impl Host {
     pub(crate) const fn app_version(&self) -> SemanticVersion {
         self.app_version
     }
-}
-
-fn panic_text(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("(no panic message)")
 }
 
 #[cfg(test)]

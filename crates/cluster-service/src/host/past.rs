@@ -106,7 +106,7 @@ impl Host {
     /// Precedes an event while the gate [needs it](crate::fingerprints::Gate::needs_attention).
     #[cold]
     pub(super) fn before_event(&mut self, is_new_term: bool) {
-        self.check_receipt(self.gate.last_event());
+        self.check_receipt(self.gate.receipt_position());
         if !is_new_term {
             self.gate.before_entry();
         }
@@ -124,7 +124,7 @@ impl Host {
         Some(hash.cast_signed() ^ i64::from(self.tail.open.last.checksum))
     }
 
-    fn check_receipt(&mut self, position: Position) {
+    pub(super) fn check_receipt(&mut self, position: Position) {
         if let Some(&receipt) = self.gate.receipt().filter(|it| it.log_position <= position.0) {
             let hash = if receipt.is_running { self.running_hash() } else { self.state().hash };
             self.gate.check_receipt(position, hash);
@@ -151,7 +151,7 @@ impl Host {
     pub(super) fn final_receipt(&mut self) -> Option<Receipt> {
         let hash =
             (self.gate.needs_receipts() && self.has_joined_live).then(|| self.state().hash)??;
-        let (log_position, build) = (self.gate.last_event().0, self.gate.build());
+        let (log_position, build) = (self.gate.receipt_position().0, self.gate.build());
         Some(Receipt { log_position, hash, build, is_running: false })
     }
 
@@ -161,6 +161,7 @@ impl Host {
         match FingerprintMessage::decode(message).map_err(invalid)? {
             Some(FingerprintMessage::Marker(marker)) => self.on_marker(&marker)?,
             Some(FingerprintMessage::Fingerprint(it)) => self.on_fingerprint(&it)?,
+            Some(FingerprintMessage::Failed(it)) => return self.on_failed_entry(it),
             _ => {
                 self.on_time_entry(message);
                 return Ok(());
@@ -178,12 +179,13 @@ impl Host {
         if marker.format >= RUNNING_TIME_FORMAT.cast_signed() {
             self.timeline.begin_announcements(self.event.millis());
         }
-        self.check_receipt(self.gate.last_event());
+        self.check_receipt(self.gate.receipt_position());
         let state = self.state();
         self.marked = state;
         self.gate.on_marker(marker, self.event.position, state).map_err(|it| self.describe(&it))?;
         self.sessions.held.on_marker();
         self.report_hash(state);
+        self.report_failures();
         Ok(())
     }
 
@@ -212,7 +214,7 @@ impl Host {
             self.gate.needs_receipts() && self.receipts.as_ref().is_some_and(is_continuing);
         self.has_receipts_work = self.writes_receipts || self.gate.receipt().is_some();
         if self.writes_receipts {
-            self.after_command(self.gate.last_event());
+            self.after_command(self.gate.receipt_position());
         }
         self.sessions.send_released();
     }
@@ -233,6 +235,10 @@ impl Host {
                 "{finding}. If the others have executed what this member was told to skip, run \
                  `coracle skip PLACE {position} --undo`"
             ),
+            None => finding,
+        };
+        let finding = match self.gate.first_failure().and(self.failures.last_cause.as_ref()) {
+            Some(cause) => format!("{finding}. On this member, {cause}"),
             None => finding,
         };
         let change = match self.managed() {

@@ -37,6 +37,8 @@ pub(crate) struct Sessions {
     /// Whether a publication may be pending. While this is false, `poll` skips its search.
     has_pending: bool,
     pub(crate) held: Held,
+    /// The handlers that have failed in the present call of the service.
+    pub(super) failed_handlers: Vec<(i64, Option<String>)>,
 }
 
 /// A session as the log or a snapshot describes it, and the publication to its client.
@@ -299,6 +301,13 @@ impl Egress for Sessions {
         };
         let claim = claimed.map_err(send_error)?;
         Ok(MessageClaim::in_stream(claim, &header))
+    }
+
+    fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
+        if !runtime::point::is_bug_injected("failure-answered-at-once") {
+            self.held.hold();
+        }
+        self.failed_handlers.push((position, cause));
     }
 
     fn sessions(&self) -> &[ClusterSessionId] {

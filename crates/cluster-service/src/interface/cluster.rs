@@ -102,6 +102,12 @@ pub trait Egress {
         let _ = session;
         None
     }
+
+    /// See [`Cluster::on_failed_handler`].
+    #[doc(hidden)]
+    fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
+        let _ = (position, cause);
+    }
 }
 
 /// Values that a service shows to tools, as counters in the driver's directory.
@@ -165,6 +171,13 @@ impl<'a> Cluster<'a> {
             .with_aeron(*aeron)
             .with_tail(tail.as_deref_mut())
             .with_timeline(*timeline)
+    }
+
+    /// A typed service has undone the handler at `position`. What it sends from now on waits until
+    /// a quorum agrees. There is no `cause` if the log has told of the failure in advance.
+    #[doc(hidden)]
+    pub fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
+        self.egress.on_failed_handler(position, cause);
     }
 
     /// What a tool needs in order to repeat this event with [`Cluster::with_timeline`].

@@ -1,21 +1,27 @@
 //! What a container knows of a typed service: its rules, and the events that it skips.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
+use runtime::event_log::printable;
 use runtime::files::Files;
 use wire::cluster::rules::{
     LimitState, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport, SKIPPED_MAX,
 };
 use wire::position::Position;
 
+pub use super::handler_mark::{HandlerMark, unfinished_handlers};
 use crate::StateHasher;
 use crate::requests::Requests;
 
 /// In the cluster directory: a log position or a [`skipped_value`] in each line. `coracle skip`
 /// writes it.
 pub const SKIP_FILE_NAME: &str = "skipped.txt";
+
+/// The message of a panic is cut to this many characters.
+const PANIC_CHARACTERS_MAX: usize = 500;
 
 /// A service whose rules an operator can switch, and whose events an operator can skip.
 pub trait Managed {
@@ -25,6 +31,16 @@ pub trait Managed {
     fn newest_rules(&self) -> u32;
     /// Lets the service skip the event at this position, if that is still to come.
     fn skip(&mut self, position: i64);
+    /// Lets the handler at this position fail without a call, because the log says that it has.
+    fn fail(&mut self, position: i64) {
+        let _ = position;
+    }
+    /// For tests of a service: the panic of a handler reaches the caller.
+    fn propagate_panics(&mut self) {}
+    /// Where the service notes which handler it runs.
+    fn set_handler_mark(&mut self, mark: HandlerMark) {
+        let _ = mark;
+    }
     /// What it has skipped, and whether the log confirms that.
     fn skipped(&self) -> &BTreeMap<i64, bool>;
     /// After a panic: the position to skip, if that helps.
@@ -84,6 +100,18 @@ pub fn skipped_value(position: i64, path: &str) -> i64 {
     StateHasher::new().word(position).bytes(path.as_bytes()).finish().cast_signed() | i64::MIN
 }
 
+/// The message of a panic as one short line, because it may quote a caller.
+#[must_use]
+pub fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+    let text = text.unwrap_or("(no panic message)");
+    match text.char_indices().nth(PANIC_CHARACTERS_MAX) {
+        Some((end, _)) => format!("{}... ({} bytes)", printable(&text[..end]), text.len()),
+        None => printable(text),
+    }
+}
+
 /// The part of a panic's message that names the way past it.
 #[must_use]
 pub fn skip_command(directory: &Path, position: i64) -> String {
@@ -136,4 +164,16 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         refusal: &refusal.as_bytes()[..refusal.len().min(REFUSAL_LENGTH_MAX)],
     };
     requests.push(&report, position);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_of_a_panic_is_one_short_line() {
+        assert_eq!(panic_text(&"a\x1b[31m\nb"), r"a\u{1b}[31m\nb");
+        let long = panic_text(&"\u{e9}".repeat(1 << 20));
+        assert_eq!(long, "\u{e9}".repeat(PANIC_CHARACTERS_MAX) + "... (2097152 bytes)");
+    }
 }

@@ -1,6 +1,7 @@
 //! What a service implements, and what it is given in each call.
 
 pub mod cluster;
+mod handler_mark;
 #[doc(hidden)]
 pub mod managed;
 pub(crate) mod message_claim;

@@ -76,7 +76,7 @@ impl QueryError {
     pub fn is_failure(reason: &str) -> bool {
         let mut numbers = reason.split(' ').filter_map(|word| word.parse().ok());
         let lengths = numbers.next().zip(numbers.next());
-        reason == Self::PANICKED
+        [Self::PANICKED, wire::cluster::query::load::FATAL].contains(&reason)
             || lengths.is_some_and(|(length, max)| reason == Self::describe_too_long(length, max))
     }
 }

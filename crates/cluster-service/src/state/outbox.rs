@@ -11,6 +11,7 @@ mod queue;
 mod records;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,7 @@ use wire::counters::table::service::OUTBOX_FILL;
 use wire::numbered::reports::{Acknowledgement, DeliveryState, ReportHeader, ReportStatus};
 
 use self::queue::Queue;
+use self::transaction::{Transaction, Undo};
 use crate::cluster::Cluster;
 use crate::service::ClusterSessionId;
 use crate::state::hash::StateHasher;
@@ -77,6 +79,7 @@ pub struct Outbox {
     last_removed_number: i64,
     /// Whether the gauge has to be calculated again. This is not a part of the state.
     is_fill_outdated: bool,
+    transaction: Transaction,
 }
 
 impl Outbox {
@@ -108,13 +111,14 @@ impl Outbox {
             return Err(OutboxError::TooLong { length: report.len(), longest });
         }
         self.show_fill(cluster, false);
-        let queue = self.find_or_add(cluster, recipient)?;
+        let (queue, transaction) = self.find_or_add(cluster, recipient)?;
         if queue.kept_bytes() + report.len() + queue::OVERHEAD_BYTES > kept_bytes {
             return Err(OutboxError::Full { recipient, limit: kept_bytes });
         }
         let fill = queue.fill_percent(kept_bytes);
+        transaction.note(|| Undo::Truncate(recipient, queue.end()));
         queue.push(report);
-        send_unsent_reports(cluster, recipient, queue, window_bytes);
+        send_unsent_reports((cluster, transaction), recipient, queue, window_bytes);
         let (number, has_changed) = (queue.last(), queue.fill_percent(kept_bytes) != fill);
         self.show_fill(cluster, has_changed);
         Ok(number)
@@ -146,7 +150,7 @@ impl Outbox {
         let OutboxLimits { kept_bytes, window_bytes, .. } = self.limits;
         let recipient = acknowledgement.recipient;
         let queue = is_allowed(cluster, recipient).then(|| self.find_or_add(cluster, recipient));
-        let Some(Ok(queue)) = queue else {
+        let Some(Ok((queue, transaction))) = queue else {
             send_refusal(cluster, session, recipient, DeliveryState::Refused);
             return true;
         };
@@ -166,9 +170,9 @@ impl Outbox {
         queue.acknowledge(acknowledgement.processed);
         if queue.session.replace(session) != Some(session) || acknowledgement.wants_resend {
             queue.resend_after(acknowledgement.received);
-            send_status(cluster, recipient, queue);
+            send_status((cluster, transaction), recipient, queue);
         }
-        send_unsent_reports(cluster, recipient, queue, window_bytes);
+        send_unsent_reports((cluster, transaction), recipient, queue, window_bytes);
         let has_changed = queue.fill_percent(kept_bytes) != fill;
         self.show_fill(cluster, has_changed);
         true
@@ -178,8 +182,10 @@ impl Outbox {
     /// learns how many reports it has missed.
     pub fn discard(&mut self, cluster: &mut Cluster<'_>, recipient: i64) {
         if let Some(queue) = self.queues.get_mut(&recipient) {
+            let transaction = &mut self.transaction;
+            transaction.note(|| Undo::Replace(recipient, Some(queue.clone().into())));
             queue.delete_up_to(queue.last());
-            send_status(cluster, recipient, queue);
+            send_status((cluster, transaction), recipient, queue);
             self.show_fill(cluster, true);
         }
     }
@@ -187,7 +193,9 @@ impl Outbox {
     /// Removes a recipient with its reports, to make room for another recipient.
     pub fn remove(&mut self, recipient: i64) {
         if let Some(queue) = self.queues.remove(&recipient) {
+            self.transaction.note(|| Undo::LastRemoved(self.last_removed_number));
             self.last_removed_number = self.last_removed_number.max(queue.last());
+            self.transaction.note(|| Undo::Replace(recipient, Some(queue.into())));
             self.is_fill_outdated = true;
         }
     }
@@ -207,6 +215,7 @@ impl Outbox {
 
     /// Sets the gauge to the fill of the fullest recipient. That takes a look at all recipients, so
     /// it is done only after the fill of one has changed by a whole percent.
+    #[inline]
     fn show_fill(&mut self, cluster: &mut Cluster<'_>, has_changed: bool) {
         if std::mem::take(&mut self.is_fill_outdated) || has_changed {
             let fills = self.queues.values().map(|it| it.fill_percent(self.limits.kept_bytes));
@@ -218,20 +227,27 @@ impl Outbox {
         &mut self,
         cluster: &Cluster<'_>,
         recipient: i64,
-    ) -> Result<&mut Queue, OutboxError> {
+    ) -> Result<(&mut Queue, &mut Transaction), OutboxError> {
         let limit = self.limits.recipients;
         if self.queues.len() >= limit && !self.queues.contains_key(&recipient) {
             // Removes the recipients that never had a report and have no open session. Otherwise
             // clients could fill the outbox, because a request for reports also adds a recipient.
-            self.queues.retain(|_, it| it.has_had_reports || it.open_session(cluster).is_some());
+            self.queues.retain(|id, it| {
+                let stays = it.has_had_reports || it.open_session(cluster).is_some();
+                if !stays {
+                    self.transaction.note(|| Undo::Replace(*id, Some(it.clone().into())));
+                }
+                stays
+            });
             if self.queues.len() >= limit {
                 return Err(OutboxError::TooManyRecipients { recipient, limit });
             }
         }
-        Ok(self
-            .queues
-            .entry(recipient)
-            .or_insert_with(|| Queue::starting_after(self.last_removed_number)))
+        let queue = self.queues.entry(recipient).or_insert_with(|| {
+            self.transaction.note(|| Undo::Replace(recipient, None));
+            Queue::starting_after(self.last_removed_number)
+        });
+        Ok((queue, &mut self.transaction))
     }
 }
 
@@ -241,22 +257,26 @@ impl Outbox {
 const RESERVED_LENGTH: usize = 32;
 
 fn send_unsent_reports(
-    cluster: &mut Cluster<'_>,
+    (cluster, transaction): (&mut Cluster<'_>, &mut Transaction),
     recipient: i64,
     queue: &mut Queue,
     window_bytes: usize,
 ) {
     let Some(session) = queue.open_session(cluster) else { return };
     while let Some((number, report)) = queue.next_to_send(window_bytes) {
-        let _ =
-            cluster.send_parts(session, &[&ReportHeader { recipient, number }.encode(), report]);
+        transaction.send(cluster, session, &[&ReportHeader { recipient, number }.encode(), report]);
     }
 }
 
-fn send_status(cluster: &mut Cluster<'_>, recipient: i64, queue: &Queue) {
+fn send_status(
+    (cluster, transaction): (&mut Cluster<'_>, &mut Transaction),
+    recipient: i64,
+    queue: &Queue,
+) {
     let Some(session) = queue.open_session(cluster) else { return };
     let (acknowledged, first, state) = (queue.acknowledged, queue.first, DeliveryState::Delivering);
-    let _ = cluster.send(session, &ReportStatus { recipient, acknowledged, first, state }.encode());
+    let status = ReportStatus { recipient, acknowledged, first, state };
+    transaction.send(cluster, session, &[&status.encode()]);
 }
 
 fn send_refusal(

@@ -104,6 +104,11 @@ impl Replayer {
         self.host.managed().into_iter().for_each(|it| it.skip(position.0));
     }
 
+    /// Lets the handler of a typed service at this position fail, as it has in the cluster.
+    pub fn fail(&mut self, position: Position) {
+        self.host.managed().into_iter().for_each(|it| it.fail(position.0));
+    }
+
     /// `None` unless the service is typed.
     #[doc(hidden)]
     pub fn managed(&mut self) -> Option<&mut dyn Managed> {
@@ -162,6 +167,7 @@ impl Replayer {
         // Drops the service's requests to the cluster: the log already contains their results.
         self.host.requests.drain(|_, _| true);
         self.host.tail.sealed.clear();
+        self.host.failures.errors.clear();
         let mut last = std::mem::take(&mut *lock(&self.last));
         // A batch is one event here, with the outputs of all its messages.
         if let Some(LogEvent::Message(_, bytes)) = &mut last.event

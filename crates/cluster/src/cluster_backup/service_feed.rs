@@ -11,7 +11,8 @@
 //! archive replays the copy. Copying pauses in each election, for example, and every pause ends the
 //! replay. The next replay begins where the previous one ended.
 //!
-//! If the snapshot is damaged while the services load it, `Restarting` leads back to `Waiting`.
+//! If the snapshot is damaged while the services load it, or a service asks to load it again,
+//! `Restarting` leads back to `Waiting`.
 
 use archive_client::{ArchiveClient, Recording, ReplayParameters, ReplaySession, Request};
 use client::{Counter, Handle, Pending, Publication, Subscription};
@@ -20,6 +21,7 @@ use runtime::{Nanos, Now};
 use wire::cluster::Role;
 use wire::cluster::feed::FeedSources;
 use wire::cluster::files::FileRequest;
+use wire::cluster::fingerprint::ReloadWanted;
 use wire::cluster::service::JoinLog;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::message::Message;
@@ -115,6 +117,7 @@ pub(super) struct ServiceFeed {
     missing_acks: usize,
     /// Whether a container has asked from where to copy events.
     wants_sources: bool,
+    wants_reload: bool,
     /// The encoded requests of containers for files, until they are taken.
     file_requests: Vec<Vec<u8>>,
     state: State,
@@ -160,6 +163,7 @@ impl ServiceFeed {
             position: Position(0),
             missing_acks: 0,
             wants_sources: false,
+            wants_reload: false,
             file_requests: Vec::new(),
             state: State::Waiting(None),
             options,
@@ -211,13 +215,14 @@ impl ServiceFeed {
         self.to_services.poll()?;
         let (received, before) = (self.receive()?, self.position);
         let next = match &mut self.state {
+            _ if std::mem::take(&mut self.wants_reload) => self.begin_restart(handle, true, now),
             State::Waiting(_) if !may_start => None,
             State::Waiting(_) => self.start(archive, handle, (recording_log, damage))?,
             State::Starting(..) if self.missing_acks == 0 => Some(State::Idle(now.mono, None)),
             State::Starting(counter, recordings) => {
                 counter.poll()?;
                 let is_damaged = recordings.iter().any(|&id| damage.has_hole(id));
-                is_damaged.then(|| self.begin_restart(handle, now)).flatten()
+                is_damaged.then(|| self.begin_restart(handle, false, now)).flatten()
             }
             State::Restarting(..) => self.restart(handle, now)?,
             State::Idle(..) => self.request_replay(archive, now),
@@ -248,6 +253,7 @@ impl ServiceFeed {
         Ok(subscription.poll(FRAGMENT_LIMIT, |fragment| {
             let bytes = fragment.payload();
             self.wants_sources |= FeedSources::decode(bytes).is_ok();
+            self.wants_reload |= ReloadWanted::decode(bytes).is_ok();
             if FileRequest::decode(bytes).is_ok() {
                 self.file_requests.push(bytes.to_vec());
             }
@@ -294,9 +300,9 @@ impl ServiceFeed {
     }
 
     /// A damaged snapshot is copied into new recordings, so a service cannot continue its load.
-    fn begin_restart(&self, handle: &Handle, now: Now) -> Option<State> {
+    fn begin_restart(&self, handle: &Handle, is_wanted: bool, now: Now) -> Option<State> {
         let containers = Containers::find(handle, self.options.cluster_id);
-        containers.has_errors.then(|| {
+        (is_wanted || containers.has_errors).then(|| {
             let mut progress = Box::new(Progress::new(self.options.cluster_id));
             progress.phase = JoinPhase::Restarting;
             State::Restarting(progress, containers, now.mono + RESTART_TIMEOUT)

@@ -15,7 +15,7 @@ use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
 use wire::cluster::files::FileMessage;
-use wire::cluster::fingerprint::StateVote;
+use wire::cluster::fingerprint::{Failed, FingerprintMessage, StateVote};
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::{ReleaseReport, RulesReport};
 use wire::cluster::snapshot_join::LaterSnapshotMessage;
@@ -130,6 +130,10 @@ pub struct Services {
     state_hashes: VecDeque<StateHash>,
     /// The newest vote of each service, until the caller takes it.
     pub(crate) votes: Vec<StateVote>,
+    /// The failures that precede those votes.
+    pub(crate) failures: Vec<Failed>,
+    /// Whether a service has to start again from its snapshot.
+    pub(crate) wants_reload: bool,
     /// The last report of a typed service.
     rules: Option<Vec<u8>>,
     release: Vec<u8>,
@@ -153,6 +157,8 @@ impl Services {
             queries: Vec::new(),
             state_hashes: VecDeque::new(),
             votes: Vec::new(),
+            failures: Vec::new(),
+            wants_reload: false,
             rules: None,
             release: Vec::new(),
             wants_feed_sources: false,
@@ -205,12 +211,14 @@ impl Services {
                     Ok(None) if matches!(FileMessage::decode(message.payload()), Ok(Some(_))) => {
                         self.files.on_message(message.payload());
                     }
-                    Ok(None) => match StateVote::decode(message.payload()) {
-                        Ok(vote) => {
+                    Ok(None) => match FingerprintMessage::decode(message.payload()) {
+                        Ok(Some(FingerprintMessage::StateVote(vote))) => {
                             self.votes.retain(|it| it.service_id != vote.service_id);
                             self.votes.push(vote);
                         }
-                        Err(_) => state_hashes.extend(StateHash::decode(message.payload())),
+                        Ok(Some(FingerprintMessage::Failed(it))) => self.failures.push(it),
+                        Ok(Some(FingerprintMessage::ReloadWanted(_))) => self.wants_reload = true,
+                        _ => state_hashes.extend(StateHash::decode(message.payload())),
                     },
                     Err(error) => on_error(error.into()),
                 }

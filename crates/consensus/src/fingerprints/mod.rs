@@ -11,7 +11,7 @@ mod recorder;
 mod votes;
 
 use wire::cluster::fingerprint::FingerprintMessage;
-use wire::cluster::rules::{FINGERPRINTS_FORMAT, Signal};
+use wire::cluster::rules::Signal;
 use wire::time::{Nanos, Now};
 
 pub use recorder::{Entry, Intent, Recorder};
@@ -32,6 +32,8 @@ pub enum FingerprintRule {
     Quorum,
     /// Commands that a build has answered at once are not confirmed by other builds alone.
     Witness,
+    /// The log names the handlers that have failed, before a fingerprint confirms their state.
+    Failures,
 }
 
 /// What [`Consensus::drain_fingerprints`] appends.
@@ -140,11 +142,14 @@ impl Consensus {
             let outcome = match entry {
                 Entry::Format => append(Append::Event(&LogAction::Timer {
                     leadership_term_id: ctx.leadership.term,
-                    correlation_id: CorrelationId(Signal::Format(FINGERPRINTS_FORMAT).id()),
+                    correlation_id: CorrelationId(
+                        Signal::Format(ctx.fingerprints.signalled_format()).id(),
+                    ),
                     timestamp,
                 })),
                 Entry::Marker(marker) => append(Append::Message(marker.into())),
                 Entry::Fingerprint(fingerprint) => append(Append::Message(fingerprint.into())),
+                Entry::Failed(failed) => append(Append::Message(failed.into())),
             };
             let Outcome::Appended(position) = outcome else {
                 return (count, now.mono + Nanos::from_millis(1));

@@ -1,7 +1,9 @@
 //! [`Recorder`]: decides when a leader appends markers and fingerprints, and what they say.
 
-use wire::cluster::fingerprint::{Fingerprint, Marker, StateVote};
-use wire::cluster::rules::{FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT};
+use alloc::collections::VecDeque;
+
+use wire::cluster::fingerprint::{Failed, Fingerprint, Marker, StateVote};
+use wire::cluster::rules::{FAILURES_FORMAT, FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT};
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -23,12 +25,14 @@ const PATIENCE: Nanos = Nanos::from_secs(5);
 /// An entry that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// The timer event that activates fingerprints for a typed service.
+    /// The timer event that activates fingerprints, or later failures, for a typed service.
     Format,
     /// Lets the services hash their states.
     Marker(Marker),
     /// Records the hash of one service.
     Fingerprint(Fingerprint),
+    /// Names handlers that have failed on the quorum of the fingerprint that follows.
+    Failed(Failed),
 }
 
 /// What the leader is about to do.
@@ -83,13 +87,18 @@ struct Term {
 pub struct Recorder {
     votes: Votes,
     term: Term,
+    /// What has failed in this member's service before its last marker, and is not appended yet.
+    failures: VecDeque<Failed>,
+    /// The output of that service waits for a marker after this position.
+    failed_at: Position,
 }
 
 impl Recorder {
     /// For a member that has no votes yet.
     #[must_use]
     pub fn new(own_id: MemberId, member_count: usize, service_count: usize) -> Self {
-        Self { votes: Votes::new(own_id, member_count, service_count), term: Term::default() }
+        let (term, failures, failed_at) = Default::default();
+        Self { votes: Votes::new(own_id, member_count, service_count), term, failures, failed_at }
     }
 
     /// Switches a rule off, for tests.
@@ -100,6 +109,23 @@ impl Recorder {
     /// The caller has checked that the vote is of a member.
     pub fn on_vote(&mut self, vote: StateVote, now: Nanos) {
         self.votes.add(vote, now);
+    }
+
+    /// A service of this member names its failures, before its vote at that marker.
+    pub fn on_own_failure(&mut self, failed: Failed) {
+        if failed.marker_position == 0 {
+            self.failed_at = Position(failed.position);
+            return;
+        }
+        if self.failures.back().is_some_and(|it| it.marker_position != failed.marker_position) {
+            self.failures.clear();
+        }
+        self.failures.push_back(failed);
+    }
+
+    /// The format that [`Entry::Format`] names. Format 5 changes nothing for a typed service.
+    pub(crate) const fn signalled_format(&self) -> u32 {
+        if self.term.format < FAILURES_FORMAT { FINGERPRINTS_FORMAT } else { self.term.format }
     }
 
     /// The last votes of this member's services.
@@ -165,10 +191,12 @@ impl Recorder {
     }
 
     fn activate_format(&mut self, format: u32) {
+        let signalled = self.term.is_active.then(|| self.signalled_format());
         self.term.format = self.term.format.max(format);
+        let is_typed = self.own_votes().any(|it| it.is_typed);
+        self.term.is_format_due |= is_typed && signalled != Some(self.signalled_format());
         if !self.term.is_active {
-            let is_format_due = self.own_votes().any(|it| it.is_typed);
-            self.term = Term { is_active: true, is_holding: true, is_format_due, ..self.term };
+            self.term = Term { is_active: true, is_holding: true, ..self.term };
         }
     }
 
@@ -236,8 +264,8 @@ impl Recorder {
         let is_waiting = matches!(intent, Intent::Snapshot | Intent::Shutdown);
         term.waits_since = is_waiting.then(|| term.waits_since.unwrap_or(now));
         let do_builds_differ = self.votes.do_builds_differ(now);
-        if let Some(fingerprint) = self.fingerprint(do_builds_differ, now) {
-            return Some(Entry::Fingerprint(fingerprint));
+        if let Some(entry) = self.verdict(do_builds_differ, now) {
+            return Some(entry);
         }
         (self.marker_due(intent, do_builds_differ) <= now).then_some(Entry::Marker(Marker {
             format: self.term.format.cast_signed(),
@@ -284,7 +312,13 @@ impl Recorder {
                     self.votes.is_witness_waived = false;
                 }
             }
-            (Entry::Fingerprint(_), None) => {}
+            (Entry::Failed(_), Some(round)) => {
+                if round.quiet_end == term.end.0 {
+                    round.quiet_end = position;
+                }
+                self.failures.pop_front();
+            }
+            (Entry::Fingerprint(_) | Entry::Failed(_), None) => {}
         }
         term.end.0 = position;
     }
@@ -301,13 +335,24 @@ impl Recorder {
         round.next_service_id == self.votes.service_count
     }
 
-    fn fingerprint(&self, do_builds_differ: bool, now: Nanos) -> Option<Fingerprint> {
+    /// The next entry that records what a quorum had at the last marker.
+    fn verdict(&self, do_builds_differ: bool, now: Nanos) -> Option<Entry> {
         let round = self.term.round.filter(|it| !self.is_complete(it))?;
         let service_id = round.next_service_id;
         let StateVote { hash, rules, .. } =
             self.votes.decide(service_id, round.position, now).ok()?;
+        let marker_position = round.position.0;
+        if rules & StateVote::HAS_FAILURES != 0 && !self.votes.lacks(FingerprintRule::Failures) {
+            // Only the own service names the failures. If that is outvoted, this leader gives way.
+            let own = self.votes.own(service_id);
+            own.filter(|it| (it.marker_position, it.hash) == (marker_position, hash))?;
+            if let Some(failed) = self.failures.front() {
+                return Some(Entry::Failed(*failed));
+            }
+        }
         let build = if do_builds_differ { 0 } else { self.votes.own(service_id)?.build };
-        Some(Fingerprint { marker_position: round.position.0, hash, build, service_id, rules })
+        let rules = rules & !StateVote::HAS_FAILURES;
+        Some(Entry::Fingerprint(Fingerprint { marker_position, hash, build, service_id, rules }))
     }
 
     fn marker_due(&self, intent: Intent, do_builds_differ: bool) -> Nanos {
@@ -323,6 +368,7 @@ impl Recorder {
             _ if !self.is_complete(&round) && has_events => round.began + PATIENCE,
             _ if !self.is_complete(&round) => Nanos::MAX,
             _ if is_holding && (has_events || !do_builds_differ) => AT_ONCE,
+            _ if self.failed_at > round.position => AT_ONCE,
             _ if !has_events => Nanos::MAX,
             Intent::Snapshot | Intent::Shutdown => AT_ONCE,
             Intent::HandOver => Nanos::MAX,

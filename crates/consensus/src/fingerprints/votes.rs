@@ -139,7 +139,7 @@ impl Votes {
         if is_witnessed { Ok(winner) } else { Err(Doubt::NoWitness) }
     }
 
-    fn lacks(&self, rule: FingerprintRule) -> bool {
+    pub(super) fn lacks(&self, rule: FingerprintRule) -> bool {
         crate::Rules::ARE_SWITCHABLE && self.switched_off == Some(rule)
     }
 }

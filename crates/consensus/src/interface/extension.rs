@@ -4,7 +4,7 @@
 use alloc::string::String;
 
 use wire::cluster::clock::ClockReport;
-use wire::cluster::fingerprint::StateVote;
+use wire::cluster::fingerprint::{Failed, StateVote};
 use wire::cluster::progress::ProgressReport;
 use wire::cluster::query::MemberRead;
 use wire::cluster::transfer::{MemberTransfer, TransferAck};
@@ -70,6 +70,8 @@ pub enum Extension<'a> {
     QueriesEnded,
     /// What a service of this member or of another one says about its state.
     StateVote(StateVote),
+    /// Handlers that have panicked in a service of this member.
+    Failed(Failed),
     /// An operator accepts the state of a quorum in which no build can vouch for the last answers.
     WitnessWaived,
     /// The wall clock of another member.
@@ -109,6 +111,7 @@ impl Consensus {
             Extension::Progress(report) => self.on_progress_report(&report, now),
             Extension::Read(message) => self.on_read_message(&message, now.mono),
             Extension::QueriesEnded => self.reads.cancel_tickets(),
+            Extension::Failed(failed) => self.ctx.fingerprints.on_own_failure(failed),
             Extension::StateVote(vote) => {
                 if self.ctx.members.contains(MemberId(vote.member_id)) {
                     self.ctx.fingerprints.on_vote(vote, now.mono);

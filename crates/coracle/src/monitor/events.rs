@@ -10,6 +10,7 @@ use runtime::event_log::printable;
 use runtime::utc::utc;
 use serde_json::{Value, json};
 
+use super::failures::FailureReporter;
 use super::health::is_in_state;
 use super::status::{ConsensusStatus, Phase, Status};
 use crate::inspect::cluster_control::state_name;
@@ -105,6 +106,7 @@ pub(super) struct EventDetector {
     /// `None` while no member runs.
     member: Option<MemberHistory>,
     joins: JoinReporter,
+    failures: FailureReporter,
 }
 
 /// What the detector remembers about one run of a member.
@@ -158,6 +160,8 @@ impl EventDetector {
             history.format.on_status(current, status.time_ms, &mut changes);
             history.advance(current, status.time_ms, &mut changes);
         }
+        let failures = self.failures.on_status(status);
+        changes.extend(failures.map(|text| (Level::Warning, "HANDLER_FAILED", text)));
         changes
             .into_iter()
             .map(|(level, name, text)| Event::new(status, level, name, text))

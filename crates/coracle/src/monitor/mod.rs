@@ -16,6 +16,7 @@ pub mod console;
 mod counters;
 mod event_writer;
 mod events;
+mod failures;
 mod feed;
 mod health;
 mod http;

@@ -133,6 +133,8 @@ impl Observer {
         if status.consensus().is_some() || status.backup.is_some() {
             let cluster_id = status.member.as_ref().map(|it| it.cluster_id);
             status.feeds = super::feed::read(&counters, cluster_id);
+            [status.failed_handler_count, status.failed_timer_count] =
+                super::failures::read(&counters, cluster_id);
         }
         judge(&mut status, problems.into_iter().next(), &self.history);
         self.state_counters = state_counters(&counters);

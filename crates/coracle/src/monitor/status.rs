@@ -42,6 +42,12 @@ pub struct Status {
     /// One for each service of a member or a standby that has events, or has not started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub feeds: Vec<FeedStatus>,
+    /// The commands and timers that have panicked since the service has started.
+    #[serde(default)]
+    pub failed_handler_count: i64,
+    /// The timers among them, and earlier ones, that wait to be set again.
+    #[serde(default)]
+    pub failed_timer_count: i64,
 }
 
 impl Status {

@@ -113,6 +113,10 @@ impl Workers for SubstitutingWorkers {
     fn event_log(&self) -> EventLog {
         self.inner.event_log()
     }
+
+    fn stopwatch(&self) -> runtime::Nanos {
+        self.inner.stopwatch()
+    }
 }
 
 struct SubstitutingBackground {

@@ -22,6 +22,8 @@ pub(super) mod request {
     pub(in crate::replay) const SNAPSHOT: u8 = b's';
     /// Body: a position that the cluster has skipped (i64, little-endian). No reply.
     pub(in crate::replay) const SKIP: u8 = b'k';
+    /// The same for a position at which a handler has failed.
+    pub(in crate::replay) const FAIL: u8 = b'p';
     /// Starts the service. Reply: `()`, or the first error of the snapshot.
     pub(in crate::replay) const START: u8 = b'r';
     /// Body: the log position after a message (i64, little-endian), and the message. No reply.

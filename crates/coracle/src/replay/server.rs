@@ -47,6 +47,7 @@ fn serve_selected(
         let usage = "run `coracle replay PLACE --program PROGRAM`";
         return Err(format!("{WORKER_FLAG} is only for `coracle replay`: {usage}").into());
     }
+    crate::run::service_thread::contain_panics();
     (&socket).write_all(GREETING)?;
     let (mut input, mut body) = (BufReader::with_capacity(1 << 16, &socket), Vec::new());
     if protocol::read_request(&mut input, &mut body)? != Some(request::BEGIN) {
@@ -98,6 +99,7 @@ impl Server {
                 self.on_event(i64::from_le_bytes(*position), message);
             }
             request::SKIP => self.replayer.skip(Position(i64::from_le_bytes(body.try_into()?))),
+            request::FAIL => self.replayer.fail(Position(i64::from_le_bytes(body.try_into()?))),
             request::START => {
                 let result = self.error.take().map_or_else(|| self.replayer.start(), Err);
                 reply(socket, &result)?;

@@ -86,6 +86,11 @@ impl Worker {
         self.send(request::SKIP, &position.to_le_bytes())
     }
 
+    /// Lets the handler of a typed service at this position fail, without a call.
+    pub fn fail(&mut self, position: i64) -> Result<(), WorkerError> {
+        Ok(protocol::write_request(&mut self.requests, request::FAIL, &[&position.to_le_bytes()])?)
+    }
+
     /// Starts the service.
     pub fn start(&mut self) -> Result<(), WorkerError> {
         self.call(request::START, &[])

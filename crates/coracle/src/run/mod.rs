@@ -7,3 +7,4 @@ pub(crate) mod node_threads;
 pub(crate) mod relief_thread;
 pub(crate) mod service_container;
 pub(crate) mod service_program;
+pub(crate) mod service_thread;

@@ -30,6 +30,7 @@ use crate::options::program_arguments::{ProgramArguments, USAGE};
 use crate::run::driver_threads::{DriverStartError, ThreadLayout};
 use crate::run::relief_thread::ReliefThread;
 use crate::run::service_program::ServiceProgram;
+use crate::run::service_thread::{LastWords, ServiceThread};
 
 /// Interval at which [`Node::wait_unless`] checks whether the node has ended or must stop.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
@@ -150,11 +151,13 @@ impl Node {
         let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
         let (ports, now) = (&with_reachable_names(ports, &config, ""), os::clock::now());
         let clock = Arc::new(ActiveClock::new(step_max, now));
+        let last_words = LastWords(config.services.first().map(|it| it.directory.clone()));
         let agents = node::launch(config, services, authenticator, ports, now)?;
         let close_handle = Some(agents.module.close_handle());
         let (relief, agents) = plan_threads(agents, (threads, idle, run), &layout);
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
+        let relief = (relief, last_words);
         let relief =
             ReliefThread::spawn(relief, Arc::clone(&clock), strategy, Arc::clone(network))?;
         let mut node = Self {
@@ -167,6 +170,8 @@ impl Node {
             gateway: None,
         };
         for (part, agent, strategy) in agents {
+            let agent =
+                if part == NodePart::Cluster { Box::new(ServiceThread(agent)) } else { agent };
             let agent = Box::new(ActiveClockAgent::new(agent, Arc::clone(&clock)));
             let thread = AgentThread::spawn(agent, strategy, Arc::clone(network))?;
             node.threads.push((part, thread));

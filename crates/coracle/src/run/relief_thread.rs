@@ -19,6 +19,8 @@ use runtime::active_clock::ActiveClock;
 use runtime::idle::{Idle, IdleStrategy};
 use runtime::network::Network;
 
+use super::service_thread::LastWords;
+
 /// Time between two checks whether the node's own thread has begun a new pass. When that thread is
 /// idle, it may sleep for up to 50 ms between two passes. With an interval below 50 ms, such a
 /// sleep would look like a busy service.
@@ -38,7 +40,7 @@ pub(crate) struct ReliefThread {
 
 impl ReliefThread {
     pub(crate) fn spawn(
-        relief: Relief,
+        (relief, mut last_words): (Relief, LastWords),
         clock: Arc<ActiveClock>,
         strategy: IdleStrategy,
         network: Arc<dyn Network>,
@@ -51,9 +53,12 @@ impl ReliefThread {
                 && !stop_flag.load(Ordering::Acquire)
             {
                 sleep(CHECK_INTERVAL);
+                // The client of a fatal query has to hear of it before it asks another member.
+                let passes = relief.passes().filter(|_| last_words.poll()).unwrap_or(passes);
                 // Before its first pass, the node's own thread has not started the parts yet.
                 if passes > 0 && relief.passes() == Some(passes) {
-                    take_over(&relief, (passes, &stop_flag), &clock, strategy, network.as_ref());
+                    let parts = (&relief, &mut last_words);
+                    take_over(parts, (passes, &stop_flag), &clock, strategy, network.as_ref());
                 }
             }
             // Does nothing if the node's own thread has ended.
@@ -77,7 +82,7 @@ impl ReliefThread {
 /// node or one of its parts has ended, or `stop` is set. `passes` is the number of passes that the
 /// node's own thread has begun so far.
 fn take_over(
-    relief: &Relief,
+    (relief, last_words): (&Relief, &mut LastWords),
     (passes, stop): (u64, &AtomicBool),
     clock: &ActiveClock,
     strategy: IdleStrategy,
@@ -86,6 +91,7 @@ fn take_over(
     let mut idle = Idle::new(strategy);
     // Acquire: pairs with the store in `ReliefThread::end`.
     while !stop.load(Ordering::Acquire) {
+        last_words.poll();
         let (now, _) = clock.read(os::clock::now());
         let Some(work) = relief.step(passes, now) else { return };
         let until_deadline = (work.next_deadline - now.mono).max(Nanos(0));

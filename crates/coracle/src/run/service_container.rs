@@ -24,6 +24,7 @@ use crate::options::properties::{
 };
 use crate::run::node_threads::{END_TIMEOUT, blocked_at_end};
 use crate::run::service_program::ServiceProgram;
+use crate::run::service_thread::{LastWords, ServiceThread};
 
 /// The only one of the [`RunOptions`] that a service has.
 const IDLE_STRATEGY: &str = "aeron.cluster.idle.strategy";
@@ -85,9 +86,11 @@ impl ServiceContainer {
         config.archive_secret.read(&os::read_only::read)?;
         crate::backup::move_to_feed_directory(&config)?;
         let ports = os::ports(None)?;
+        let last_words = LastWords(Some(config.directory.clone()));
         let container = Container::launch(config, aeron, service, &ports, os::clock::now())?;
-        let client = ClientThread::spawn(container.client())?;
-        let thread = AgentThread::spawn(Box::new(container), idle, ports.network)?;
+        let client = ClientThread::spawn(container.client(), last_words)?;
+        let agent = Box::new(ServiceThread(Box::new(container)));
+        let thread = AgentThread::spawn(agent, idle, ports.network)?;
         Ok(Self { thread: Some(thread), _client: client })
     }
 
@@ -143,7 +146,7 @@ struct ClientThread {
 }
 
 impl ClientThread {
-    fn spawn(client: ServiceClient) -> io::Result<Self> {
+    fn spawn(client: ServiceClient, mut last_words: LastWords) -> io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let stop_flag = Arc::clone(&stop);
         let builder = thread::Builder::new().name("service-client".to_string());
@@ -154,6 +157,7 @@ impl ClientThread {
                     return; // The container gets the same error, and ends.
                 }
                 sleep(CLIENT_INTERVAL);
+                last_words.poll();
             }
         })?;
         Ok(Self { stop, handle: Some(handle) })

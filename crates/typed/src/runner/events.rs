@@ -5,14 +5,12 @@ use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
 use wire::cluster::rules::Signal;
 use wire::counters::table::service::REFUSALS;
 use wire::numbered::MARKED_HEADER_LENGTH;
+use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
-use super::rules::Rules;
+use super::transaction::Handler;
 use crate::Refusal;
-use crate::context::{Scope, principal_of, ticks_per_milli, time_of};
-
-/// A timer event has this many bytes in the log, so each of its timers has a position of its own.
-const TIMERS_PER_EVENT: i64 = 64;
+use crate::context::{principal_of, time_of};
 
 impl Runner {
     pub(super) fn on_message(
@@ -23,12 +21,13 @@ impl Runner {
     ) {
         // A client repeats what gets no answer.
         let has_rules = self.head.rules > 0;
-        let admits = |it: &Cluster<'_>, to| self.service.admits(principal_of(it, session), to);
-        let is_for_reports = match has_rules {
-            true => self.outbox.on_message_if(cluster, session, message, admits),
-            false => wire::numbered::reports::Acknowledgement::decode(message).is_some(),
-        };
-        if is_for_reports {
+        if let Some(Acknowledgement { recipient, .. }) = Acknowledgement::decode(message) {
+            if has_rules {
+                let admits = self.guard(cluster, (0, None), |this, cluster| {
+                    this.service.admits(principal_of(cluster, session), recipient)
+                });
+                self.outbox.on_message_if(cluster, session, message, |_, _| admits == Ok(true));
+            }
             return;
         }
         let answer = match self.answers.admit_from(cluster, session, message) {
@@ -36,7 +35,8 @@ impl Runner {
                 self.answer.clear();
                 let result = self.execute(cluster, session, payload);
                 // Later rules may know the command. A skipped one keeps its key, because its
-                // repetition would end the members again.
+                // repetition would end the members again. So does a failed one, because its caller
+                // relies on that it has had no effect.
                 if result == Err(Refusal::Invalid) {
                     self.answers.forget_key();
                 }
@@ -58,27 +58,23 @@ impl Runner {
         session: ClusterSessionId,
         command: &[u8],
     ) -> Result<(), Refusal> {
-        let result = self.unless_skipped(cluster, 0, |this, cluster| {
-            let (service, scope, answer) = this.split(cluster, Some(session));
-            service.on_command(scope, command, answer)
-        });
-        result.unwrap_or(Err(Refusal::Skipped))
+        let principal = || self.answers.caller().or_else(|| cluster.principal(session));
+        if self.is_about_timers(command, || principal().unwrap_or_default()) {
+            self.retry_failed_timers(time_of(cluster));
+            return Ok(());
+        }
+        self.transact(cluster, 0, Handler::Command(session, command))
     }
 
-    fn split<'a>(
-        &'a mut self,
-        cluster: &'a mut Cluster<'_>,
-        session: Option<ClusterSessionId>,
-    ) -> (&'a mut dyn Rules, Scope<'a>, &'a mut Vec<u8>) {
-        let is_exact = self.head.is_activated();
-        let Self { service, outbox, report: buffer, answer, options, answers, .. } = self;
-        let (cluster, caller) =
-            (cluster.reborrow(), answers.caller().filter(|_| session.is_some()));
-        let scope = Scope { cluster, session, caller, outbox, options, buffer, is_exact };
-        (&mut **service, scope, answer)
+    /// Notes the position that would skip the user's code which runs now.
+    #[inline]
+    pub(super) fn set_running(&mut self, position: Option<i64>) {
+        self.running = position;
+        self.handler_mark.set(position.unwrap_or(0));
     }
 
     /// Runs code of the user, whose position is `offset` before that of the event.
+    #[inline]
     pub(super) fn unless_skipped<T>(
         &mut self,
         cluster: &mut Cluster<'_>,
@@ -91,9 +87,9 @@ impl Runner {
             cluster.schedule_timer(TimerId(Signal::Skipped(position).id()), 0);
             return None;
         }
-        self.running = Some(position);
+        self.set_running(Some(position));
         let result = run(self, cluster);
-        self.running = None;
+        self.set_running(None);
         Some(result)
     }
 
@@ -107,6 +103,7 @@ impl Runner {
     pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
         let result = match (Signal::of(timer.0), self.head.rules) {
             (Some(Signal::Format(format)), _) => {
+                self.run.end();
                 return self.head.set_format(format).unwrap_or_else(|cause| cluster.fail(cause));
             }
             (Some(Signal::Constant(limit, value)), _) => return self.on_constant(limit, value),
@@ -125,38 +122,18 @@ impl Runner {
             }
             (Some(Signal::Switch(rules)), it) if rules > it => self.on_switch(cluster, rules),
             (Some(Signal::Skipped(position)), _) => self.confirm(position),
-            (Some(Signal::Alarm), _) => return self.on_alarm(cluster),
+            (Some(Signal::Alarm), _) => {
+                self.on_alarm(cluster);
+                Ok(())
+            }
+            (Some(Signal::MoreTimers(_)), _) => {
+                self.fire_due(cluster);
+                Ok(())
+            }
             _ => return,
         };
         result.unwrap_or_else(|cause| cluster.fail(cause));
         self.set_alarm(cluster);
-    }
-
-    fn on_alarm(&mut self, cluster: &mut Cluster<'_>) {
-        let time = time_of(cluster);
-        for offset in (0..TIMERS_PER_EVENT).rev() {
-            let Some((_, field)) = self.service.next_timer().filter(|it| it.0 <= time) else {
-                break;
-            };
-            let fired = self.unless_skipped(cluster, offset, |this, cluster| {
-                let (service, scope, _) = this.split(cluster, None);
-                service.fire(field, Some(scope));
-            });
-            fired.unwrap_or_else(|| self.service.fire(field, None));
-        }
-        self.head.alarm = None;
-        self.set_alarm(cluster);
-    }
-
-    /// An alarm that is too early does no harm, so most changes of timers need no request.
-    fn set_alarm(&mut self, cluster: &mut Cluster<'_>) {
-        if let Some((deadline, _)) = self.service.next_timer()
-            && self.head.alarm.is_none_or(|alarm| deadline < alarm)
-        {
-            self.head.alarm = Some(deadline);
-            let deadline = deadline.max(0).saturating_mul(ticks_per_milli(cluster));
-            cluster.schedule_timer(TimerId(Signal::Alarm.id()), deadline);
-        }
     }
 
     fn confirm(&mut self, position: i64) -> Result<(), String> {

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_service::StateHasher;
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::FORMAT;
+use wire::cluster::rules::{FAILURES_FORMAT, FORMAT};
 
 use super::limits::LoggedLimit;
+use super::timers::Rounds;
 use crate::Data;
 
 /// The first record of a snapshot. In format 3 the fields from `format` on are empty, and neither
@@ -32,6 +33,9 @@ pub(super) struct Head {
     /// The positions of refused switches, until the log confirms them as skipped.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) refused: BTreeSet<i64>,
+    /// From format 6 on, while many timers are due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rounds: Option<Rounds>,
 }
 
 impl Data for Head {}
@@ -44,6 +48,11 @@ impl Head {
     /// Whether format 4 is in force.
     pub(super) const fn is_activated(&self) -> bool {
         self.format >= 4
+    }
+
+    /// Whether format 6 is in force.
+    pub(super) const fn has_failures(&self) -> bool {
+        self.format >= FAILURES_FORMAT
     }
 
     pub(super) fn set_format(&mut self, format: u32) -> Result<(), String> {

@@ -144,7 +144,5 @@ fn is_same_type(one: &dyn Stored, other: &dyn Stored) -> bool {
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("the migration has panicked: {}", text.unwrap_or("(no panic message)"))
+    format!("the migration has panicked: {}", cluster_service::managed::panic_text(panic))
 }

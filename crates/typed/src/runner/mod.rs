@@ -9,22 +9,26 @@ mod migration;
 mod releases;
 pub(crate) mod rules;
 mod snapshot;
+mod timers;
+mod transaction;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-use cluster_service::managed::{Managed, ReleaseState};
+use cluster_service::managed::{HandlerMark, Managed, ReleaseState};
 use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
 
+use crate::context::Effects;
 use crate::versions::{Version, versions_of};
 use crate::{Options, Service};
 use head::Head;
 use releases::Pause;
 use rules::Rules;
+use transaction::Run;
 
 /// A [`Service`] in the form that nodes, containers and the test kit take. A node has at most one.
 pub struct Typed<S> {
@@ -54,6 +58,12 @@ struct Runner {
     to_skip: BTreeSet<i64>,
     /// While a command, a timer or a migration runs: the position that would skip it.
     running: Option<i64>,
+    handler_mark: HandlerMark,
+    /// The handlers to come that the log calls failed.
+    to_fail: BTreeSet<i64>,
+    propagates_panics: bool,
+    has_failed_timers: bool,
+    run: Run,
     /// The field of the last restored record; `None` before the head.
     restored: Option<String>,
     /// Set if the snapshot is that of a shutdown.
@@ -64,7 +74,7 @@ struct Runner {
     release: ReleaseState,
     lacks_earlier_rules: bool,
     answer: Vec<u8>,
-    report: Vec<u8>,
+    effects: Effects,
 }
 
 impl<S: Service> Default for Typed<S> {
@@ -108,7 +118,9 @@ impl<S: Service> ClusteredService for Typed<S> {
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
         let start = answer.len();
         let Runner { service, head, .. } = &self.runner;
-        if let Err(it) = service.on_query(query, head.is_activated(), answer) {
+        if self.runner.is_about_timers(query.message(), || query.principal()) {
+            self.runner.list_failed_timers(answer);
+        } else if let Err(it) = service.on_query(query, head.is_activated(), answer) {
             answer.truncate(start);
             answer.extend(it.bytes());
         }
@@ -140,6 +152,7 @@ impl<S: Service> ClusteredService for Typed<S> {
             Ok(()) => self.runner.service.rebuild(),
             Err(cause) => cluster.fail(cause),
         }
+        self.runner.show_failed_timers(cluster);
     }
 
     fn state_hash(&self) -> Option<u64> {
@@ -192,13 +205,18 @@ impl Runner {
             outbox: Outbox::default(),
             to_skip: BTreeSet::new(),
             running: None,
+            handler_mark: HandlerMark::default(),
+            to_fail: BTreeSet::new(),
+            propagates_panics: false,
+            has_failed_timers: false,
+            run: Run::default(),
             restored: None,
             shutdown_position: None,
             pause: None,
             release: ReleaseState::default(),
             lacks_earlier_rules: false,
             answer: Vec::new(),
-            report: Vec::new(),
+            effects: Effects::default(),
         }
     }
 }
@@ -214,6 +232,18 @@ impl Managed for Runner {
 
     fn skip(&mut self, position: i64) {
         self.to_skip.insert(position);
+    }
+
+    fn fail(&mut self, position: i64) {
+        self.to_fail.insert(position);
+    }
+
+    fn propagate_panics(&mut self) {
+        self.propagates_panics = true;
+    }
+
+    fn set_handler_mark(&mut self, mark: HandlerMark) {
+        self.handler_mark = mark;
     }
 
     fn skipped(&self) -> &BTreeMap<i64, bool> {

@@ -10,6 +10,7 @@ use wire::cluster::rules::Signal;
 
 use super::conversion::Conversion;
 use super::snapshot::find_tables;
+use super::transaction::Run;
 use super::{Runner, migration};
 
 const MANUAL: &str = "docs/services/service-versions.md";
@@ -90,6 +91,7 @@ impl Runner {
         if !range.contains(&rules) || self.to_skip.contains(&position) {
             return;
         }
+        self.set_running(Some(position));
         let result = self.range_to(rules).and_then(|range| {
             if is_bug_injected("migration-not-rehearsed") {
                 return Ok(());
@@ -104,6 +106,8 @@ impl Runner {
         cluster: &mut Cluster<'_>,
         rules: u32,
     ) -> Result<(), String> {
+        // The checkpoint would keep the tables of the earlier rules alive.
+        self.run = Run::default();
         if !self.head.is_activated() || is_bug_injected("migration-not-rehearsed") {
             let result = self.unless_skipped(cluster, 0, |this, _| {
                 let range = this.range_to(rules)?;
@@ -118,6 +122,7 @@ impl Runner {
             Err("the switch is skipped".to_string())
         } else {
             let range = self.range_to(rules)?;
+            self.set_running(Some(position));
             migration::commit(&mut self.service, &self.versions[range])
         };
         if result.is_ok() {
@@ -134,6 +139,7 @@ impl Runner {
     }
 
     fn note_attempt(&mut self, position: i64, rules: u32, result: Result<(), String>) {
+        self.set_running(None);
         let state = &mut self.release;
         (state.attempt_position, state.attempt_rules, state.refusal) =
             (position, rules, result.err());

@@ -6,6 +6,7 @@ use cluster_service::{Query, StateHasher};
 
 use crate::codec::{decode, decode_request, text};
 use crate::context::Scope;
+use crate::state::Saved;
 use crate::{Codec, Context, Options, QueryContext, Refusal, Service, Stored};
 
 type Outcome = Result<(), Refusal>;
@@ -18,6 +19,7 @@ pub(crate) trait Rules: Any + Send {
     fn shows_feed(&self, principal: &str) -> bool;
     /// The earliest deadline, and the index of its field.
     fn next_timer(&self) -> Option<(i64, usize)>;
+    fn failed_timer_count(&self) -> usize;
     /// Without a scope, only removes the timer.
     fn fire(&mut self, field: usize, scope: Option<Scope<'_>>);
     fn fields(&self) -> Vec<(&'static str, &dyn Stored)>;
@@ -25,6 +27,9 @@ pub(crate) trait Rules: Any + Send {
     /// Combines the hashes of the fields with these indexes and these hashes of their names.
     fn hash_of_tables(&self, tables: &[(usize, u64)]) -> u64;
     fn rebuild(&mut self);
+    /// See [`Stored::checkpoint`].
+    fn checkpoint(&mut self, saved: &mut Vec<Saved>) -> usize;
+    fn roll_back(&mut self, saved: &mut [Saved]) -> bool;
     fn command_text(&self, bytes: &[u8]) -> Result<String, String>;
     fn query_text(&self, bytes: &[u8]) -> Result<String, String>;
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String>;
@@ -62,6 +67,14 @@ impl<S: Service> Rules for S {
         fields.filter_map(|(index, it)| Some(((it.get)(self).next_deadline()?, index))).min()
     }
 
+    fn failed_timer_count(&self) -> usize {
+        S::FIELDS
+            .iter()
+            .filter_map(|it| (it.get)(self).as_timers())
+            .map(|it| it.failed_count())
+            .sum()
+    }
+
     fn fire(&mut self, field: usize, scope: Option<Scope<'_>>) {
         if let Some((handler, scope)) = (S::FIELDS[field].get_mut)(self).take_timer().zip(scope) {
             handler(self, &mut Context::new(scope));
@@ -85,6 +98,22 @@ impl<S: Service> Rules for S {
 
     fn rebuild(&mut self) {
         self.rebuild_fields();
+    }
+
+    fn checkpoint(&mut self, saved: &mut Vec<Saved>) -> usize {
+        if saved.is_empty() {
+            saved.resize_with(S::FIELDS.len(), Saved::default);
+        }
+        let fields = S::FIELDS.iter().zip(&mut saved[..S::FIELDS.len()]);
+        fields.map(|(field, saved)| (field.get_mut)(self).checkpoint(saved)).sum()
+    }
+
+    fn roll_back(&mut self, saved: &mut [Saved]) -> bool {
+        S::FIELDS
+            .iter()
+            .zip(&*saved)
+            .for_each(|(it, saved)| (it.get_mut)(self).release_foreign(saved));
+        S::FIELDS.iter().zip(saved).all(|(it, saved)| (it.get_mut)(self).roll_back(saved))
     }
 
     fn command_text(&self, bytes: &[u8]) -> Result<String, String> {

@@ -9,7 +9,9 @@ use std::{net, num};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::derived::{Fault, Input, Key, Place, Read, Tagging, Variant, Variants};
+use super::derived::{
+    Fault, Input, Key, Place, Read, Tagging, Variant, Variants, copy_by_encoding,
+};
 use super::hash::{LEVELS_MAX, try_hash_of};
 
 /// A serde type that has nothing in it whose order depends on chance. Derive it.
@@ -29,6 +31,12 @@ pub trait Data: Serialize + DeserializeOwned + Send + 'static {
     #[doc(hidden)]
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         input.parse()
+    }
+
+    /// What undoes a change. `None` if the value cannot be copied exactly.
+    #[doc(hidden)]
+    fn copy_of_value(this: &Self) -> Option<Self> {
+        copy_by_encoding(this)
     }
 
     /// Compares also what the encoding leaves out.
@@ -68,6 +76,11 @@ macro_rules! leaves {
             leaves!(@read $read);
 
             #[inline]
+            fn copy_of_value(this: &Self) -> Option<Self> {
+                Some(Clone::clone(this))
+            }
+
+            #[inline]
             fn is_same_value(one: &Self, other: &Self) -> bool {
                 PartialEq::eq(one, other)
             }
@@ -98,6 +111,11 @@ leaves! {
 
 #[diagnostic::do_not_recommend]
 impl Data for f32 {
+    #[inline]
+    fn copy_of_value(this: &Self) -> Option<Self> {
+        Some(*this)
+    }
+
     // serde's buffer has only `f64`, and rounding twice may give another number.
     #[inline]
     fn is_plain_in_event(this: &Self, place: Place) -> bool {
@@ -107,6 +125,11 @@ impl Data for f32 {
 
 #[diagnostic::do_not_recommend]
 impl Data for f64 {
+    #[inline]
+    fn copy_of_value(this: &Self) -> Option<Self> {
+        Some(*this)
+    }
+
     #[inline]
     fn is_plain_in_event(this: &Self, _: Place) -> bool {
         this.is_finite()
@@ -125,9 +148,15 @@ macro_rules! may_have_untagged_variants {
 
 /// Containers of any number of `T`.
 macro_rules! lists {
-    ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, |$input:ident| $read:expr;)*) => {$(
+    ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, $copy:ident,
+       |$input:ident| $read:expr;)*) => {$(
         impl<$($generics)*> Data for $type $(where $($bounds)*)? {
             may_have_untagged_variants!(T);
+
+            #[inline]
+            fn copy_of_value(this: &Self) -> Option<Self> {
+                $copy(this.iter())
+            }
 
             fn read_stored_value($input: Input<'_>) -> Read<Self> {
                 $read
@@ -153,21 +182,46 @@ macro_rules! lists {
 }
 
 lists! {
-    [T: Data] Box<[T]>, |input| input.list::<T, _>();
-    [T: Data] Vec<T>, |input| input.list::<T, _>();
-    [T: Data] VecDeque<T>, |input| input.list::<T, _>();
-    [T: Data + Ord] BTreeSet<T>, |input| input.list::<T, _>();
-    [T: Data, const N: usize] [T; N] where [Self: Serialize + DeserializeOwned], |input| {
+    [T: Data] Box<[T]>, copy_list, |input| input.list::<T, _>();
+    [T: Data] Vec<T>, copy_list, |input| input.list::<T, _>();
+    [T: Data] VecDeque<T>, copy_list, |input| input.list::<T, _>();
+    [T: Data + Ord] BTreeSet<T>, copy_list, |input| input.list::<T, _>();
+    [T: Data, const N: usize] [T; N] where [Self: Serialize + DeserializeOwned], copy_array,
+    |input| {
         let items = input.list::<T, Vec<T>>()?;
         items.try_into().map_err(|_| Fault::new(format!("expected {N} items")))
     };
 }
 
+fn copy_list<'a, T: Data, L: FromIterator<T>>(
+    items: impl ExactSizeIterator<Item = &'a T>,
+) -> Option<L> {
+    let mut copies = Vec::with_capacity(items.len());
+    for item in items {
+        copies.push(T::copy_of_value(item)?);
+    }
+    Some(copies.into_iter().collect())
+}
+
+#[inline]
+fn copy_array<'a, T: Data, const N: usize>(
+    mut items: impl Iterator<Item = &'a T>,
+) -> Option<[T; N]> {
+    let copies: [_; N] = std::array::from_fn(|_| items.next().and_then(T::copy_of_value));
+    copies.iter().all(Option::is_some).then(|| copies.map(|it| it.expect("each is copied")))
+}
+
 /// Containers with fixed fields.
 macro_rules! products {
-    ($([$($item:ident)*] $type:ty, [$($member:tt $of:ident)*], |$input:ident| $read:expr;)*) => {$(
+    ($([$($item:ident)*] $type:ty, [$($member:tt $of:ident)*], $of_tuple:expr,
+       |$input:ident| $read:expr;)*) => {$(
         impl<$($item: Data),*> Data for $type {
             may_have_untagged_variants!($($item)*);
+
+            #[inline]
+            fn copy_of_value(this: &Self) -> Option<Self> {
+                Some(($($of::copy_of_value(&this.$member)?,)*)).map($of_tuple)
+            }
 
             fn read_stored_value($input: Input<'_>) -> Read<Self> {
                 $read
@@ -192,7 +246,7 @@ macro_rules! products {
 
 macro_rules! tuples {
     ($($count:literal [$($index:tt $item:ident)*];)*) => {
-        products!($([$($item)*] ($($item,)*), [$($index $item)*], |input| {
+        products!($([$($item)*] ($($item,)*), [$($index $item)*], Self::from, |input| {
             let mut fields = input.tuple($count)?;
             Ok(($(fields.plain(Key::Next(stringify!($index)))?,)*))
         };)*);
@@ -209,7 +263,7 @@ tuples! {
 }
 
 products! {
-    [T] Range<T>, [start T end T], |input| {
+    [T] Range<T>, [start T end T], |(start, end)| start..end, |input| {
         let mut fields = input.fields(None)?;
         Ok(fields.plain(Key::Named(&["start"]))?..fields.plain(Key::Named(&["end"]))?)
     };
@@ -223,6 +277,11 @@ macro_rules! wrappers {
 
             fn read_stored_value(input: Input<'_>) -> Read<Self> {
                 T::read_stored_value(input).map($new)
+            }
+
+            #[inline]
+            fn copy_of_value($this: &Self) -> Option<Self> {
+                T::copy_of_value($inner).map($new)
             }
 
             fn is_same_value(one: &Self, other: &Self) -> bool {
@@ -255,6 +314,11 @@ impl<T: Data> Data for Option<T> {
         input.option()
     }
 
+    #[inline]
+    fn copy_of_value(this: &Self) -> Option<Self> {
+        this.as_ref().map_or(Some(None), |it| T::copy_of_value(it).map(Some))
+    }
+
     fn is_same_value(one: &Self, other: &Self) -> bool {
         match (one, other) {
             (Some(one), Some(other)) => T::is_same_value(one, other),
@@ -282,6 +346,14 @@ impl<T: Data, E: Data> Data for Result<T, E> {
             Variant { names: &["Err"], read: |it| E::read_stored_value(it).map(Err) },
         ];
         input.variant(Tagging::External, &variants)
+    }
+
+    #[inline]
+    fn copy_of_value(this: &Self) -> Option<Self> {
+        match this {
+            Ok(it) => T::copy_of_value(it).map(Ok),
+            Err(it) => E::copy_of_value(it).map(Err),
+        }
     }
 
     fn is_same_value(one: &Self, other: &Self) -> bool {
@@ -313,6 +385,11 @@ impl<K: Data + Ord, V: Data> Data for BTreeMap<K, V> {
 
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         input.map::<K, V, _>()
+    }
+
+    #[inline]
+    fn copy_of_value(this: &Self) -> Option<Self> {
+        this.iter().map(|(key, it)| K::copy_of_value(key).zip(V::copy_of_value(it))).collect()
     }
 
     fn is_same_value(one: &Self, other: &Self) -> bool {

@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub use super::hash::Variants;
 use super::hash::try_hash_of;
 pub use super::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant};
-use super::record::encoded;
-use crate::Codec;
+use super::record::{Cursor, encoded};
+use crate::{Codec, Data};
 
 /// A level is at most two levels of an encoding, of which consumers read 128.
 const PLAIN_LEVELS_MAX: u8 = 32;
@@ -85,6 +85,18 @@ impl<T: Default> Any<T> {
     }
 }
 
+#[allow(missing_docs)]
+impl<T: Clone> Any<T> {
+    pub fn copy(value: &T) -> Option<T> {
+        Some(value.clone())
+    }
+}
+
+/// Copies a value as a snapshot would; `None` if that changes it.
+pub fn copy_by_encoding<T: Data>(value: &T) -> Option<T> {
+    Cursor::new(&encoded(value).ok()?).read_back(value).ok()
+}
+
 /// See [`Any`].
 #[allow(missing_docs)]
 pub trait Fallback<T> {
@@ -101,6 +113,10 @@ pub trait Fallback<T> {
     }
 
     fn by_default() -> Option<T> {
+        None
+    }
+
+    fn copy(_: &T) -> Option<T> {
         None
     }
 }

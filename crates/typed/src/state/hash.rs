@@ -36,6 +36,8 @@ struct Walker {
     /// Of the names of fields, in their order.
     names: u64,
     has_skipped: bool,
+    /// About the bytes of all values.
+    length: usize,
 }
 
 impl Walker {
@@ -70,6 +72,16 @@ pub(crate) fn try_hash_of(value: &impl Serialize) -> Option<u64> {
     value.serialize(&mut walker).ok().map(|()| walker.hasher.finish())
 }
 
+/// About how many bytes a value has on the heap.
+#[inline]
+pub(crate) fn heap_length<T: Serialize>(value: &T) -> usize {
+    let mut walker = Walker::default();
+    if std::mem::needs_drop::<T>() {
+        let _ = value.serialize(&mut walker);
+    }
+    walker.length
+}
+
 pub(crate) fn skips_fields(value: &impl Serialize) -> bool {
     let mut walker = Walker::default();
     value.serialize(&mut walker).is_err() || walker.has_skipped
@@ -79,10 +91,11 @@ type Done = Result<(), Error>;
 type Name = &'static str;
 
 macro_rules! numbers {
-    ($($method:ident($value:ident: $type:ty) $word:expr;)*) => {$(
+    ($($method:ident($value:ident: $type:ty) $word:expr $(, $length:expr)?;)*) => {$(
         #[inline]
         fn $method(self, $value: $type) -> Done {
             self.hasher = self.hasher.hash($word);
+            self.length += size_of::<$type>() $(+ $length)?;
             Ok(())
         }
     )*};
@@ -120,8 +133,8 @@ impl ser::Serializer for &mut Walker {
         serialize_f32(it: f32) hash_of(&f64::from(it));
         // The bits of a NaN depend on the processor.
         serialize_f64(it: f64) if it.is_nan() { END } else { it.to_bits() };
-        serialize_str(it: &str) StateHasher::new().bytes(it.as_bytes()).finish();
-        serialize_bytes(it: &[u8]) StateHasher::new().bytes(it).finish();
+        serialize_str(it: &str) StateHasher::new().bytes(it.as_bytes()).finish(), it.len();
+        serialize_bytes(it: &[u8]) StateHasher::new().bytes(it).finish(), it.len();
         serialize_unit_struct(_name: Name) 0;
     }
 

@@ -34,6 +34,8 @@ pub struct Field<S> {
 }
 
 pub(crate) type Records<'a> = Box<dyn Iterator<Item = Vec<u8>> + 'a>;
+/// What a field needs to return to a checkpoint. Its type is the field's own affair.
+pub(crate) type Saved = Option<Box<dyn Any + Send>>;
 type Handler<S> = Box<dyn FnOnce(&mut S, &mut Context<'_, S>)>;
 
 /// Why a record does not fit a type.
@@ -96,6 +98,25 @@ pub trait Stored: Any {
 
     /// Exchanges the contents if the types are the same.
     fn swap_with(&mut self, other: &mut dyn Any) -> bool;
+
+    /// Makes the present content the checkpoint. Returns about how many bytes that has copied.
+    fn checkpoint(&mut self, saved: &mut Saved) -> usize;
+
+    /// Precedes `roll_back` on all fields: gives up a table that a handler has moved here.
+    fn release_foreign(&mut self, _: &Saved) {}
+
+    /// Returns to the checkpoint, once. False if a value could not be copied.
+    fn roll_back(&mut self, saved: &mut Saved) -> bool;
+
+    /// `None` unless this is a set of timers.
+    fn as_timers(&self) -> Option<&dyn timers::AnyTimers> {
+        None
+    }
+
+    /// See `as_timers`.
+    fn as_timers_mut(&mut self) -> Option<&mut dyn timers::AnyTimers> {
+        None
+    }
 }
 
 /// A field of the state `S`.
@@ -162,6 +183,24 @@ impl<T: Data> Stored for T {
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
         swap(self, other)
+    }
+
+    #[inline]
+    fn checkpoint(&mut self, saved: &mut Saved) -> usize {
+        match saved.as_mut().and_then(|it| it.downcast_mut::<Option<T>>()) {
+            Some(copy) => {
+                // Two copies of a large value would be one too many.
+                *copy = None;
+                *copy = T::copy_of_value(self);
+            }
+            None => *saved = Some(Box::new(T::copy_of_value(self))),
+        }
+        size_of::<T>() + hash::heap_length(self)
+    }
+
+    fn roll_back(&mut self, saved: &mut Saved) -> bool {
+        let copy = saved.as_mut().and_then(|it| it.downcast_mut::<Option<T>>()?.take());
+        copy.map(|copy| *self = copy).is_some()
     }
 }
 

@@ -1,16 +1,20 @@
 //! [`Table`]: a map that keeps its hash up to date, and is written in steps.
 
+mod journal;
+
 use std::any::Any;
 use std::borrow::Borrow;
 use std::collections::btree_map::{self, BTreeMap, Entry};
+use std::fmt;
 use std::ops::{Bound, Deref};
 
 use super::hash::{Variants, hash_and_names_of, hash_of};
 use super::pack::{self, Head};
 use super::record::{Cursor, append, encoded, is_same};
-use super::{Part, Records, Stored, Unfit, swap};
+use super::{Part, Records, Saved, Stored, Unfit, swap};
 use crate::Data;
 use crate::codec::text;
+use journal::Journal;
 
 /// A record ends with the row that makes it this long. With a record for each row, most of a
 /// snapshot would be headers.
@@ -20,15 +24,16 @@ const ARRAY: u8 = 0xdc;
 /// The first byte of a row: an array of its key and its value.
 const PAIR: u8 = 0x92;
 /// A message shows this many characters of a key.
-const KEY_TEXT_LENGTH_MAX: usize = 200;
+pub(super) const KEY_TEXT_LENGTH_MAX: usize = 200;
 
 /// A sorted map for state of any size. To read it, use the methods of [`BTreeMap`]. A change hashes
-/// its row, so many short rows are faster than a few long ones.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// and copies its row, so many short rows are faster than a few long ones.
 pub struct Table<K, V> {
     rows: BTreeMap<K, V>,
     /// Of the hashes of all rows.
     sum: Hashes,
+    /// Only a table in the state of a running service has one.
+    journal: Option<Box<Journal<K, V>>>,
 }
 
 impl<K: Data + Ord, V: Data> Table<K, V> {
@@ -36,7 +41,18 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let of_key = Hashes::of_key(&key);
         self.sum.add(of_key, &value);
-        self.rows.insert(key, value).inspect(|old| self.sum.subtract(of_key, old))
+        match self.rows.entry(key) {
+            Entry::Occupied(mut row) => {
+                Journal::note(&mut self.journal, row.key(), Some(row.get()));
+                self.sum.subtract(of_key, row.get());
+                Some(row.insert(value))
+            }
+            Entry::Vacant(row) => {
+                Journal::note(&mut self.journal, row.key(), None);
+                row.insert(value);
+                None
+            }
+        }
     }
 
     /// Changes a row, and returns the result of `change`; `None` if there is no such row.
@@ -47,6 +63,7 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     {
         let bound = Bound::Included(key);
         let (key, value) = self.rows.range_mut::<Q, _>((bound, bound)).next()?;
+        Journal::note(&mut self.journal, key, Some(value));
         Some(self.sum.update(Hashes::of_key(key), value, change))
     }
 
@@ -57,8 +74,12 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     {
         let of_key = Hashes::of_key(&key);
         let value = match self.rows.entry(key) {
-            Entry::Occupied(row) => row.into_mut(),
+            Entry::Occupied(row) => {
+                Journal::note(&mut self.journal, row.key(), Some(row.get()));
+                row.into_mut()
+            }
             Entry::Vacant(row) => {
+                Journal::note(&mut self.journal, row.key(), None);
                 let value = row.insert(V::default());
                 self.sum.add(of_key, value);
                 value
@@ -73,29 +94,45 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         K: Borrow<Q>,
     {
         let (key, value) = self.rows.remove_entry(key)?;
-        self.sum.subtract(Hashes::of_key(&key), &value);
+        self.on_removed(&key, &value);
         Some(value)
     }
 
     /// Removes the row with the lowest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
-        self.rows.pop_first().inspect(|(key, value)| self.sum.subtract(Hashes::of_key(key), value))
+        self.rows.pop_first().inspect(|(key, value)| self.on_removed(key, value))
     }
 
     /// Removes the row with the highest key.
     pub fn pop_last(&mut self) -> Option<(K, V)> {
-        self.rows.pop_last().inspect(|(key, value)| self.sum.subtract(Hashes::of_key(key), value))
+        self.rows.pop_last().inspect(|(key, value)| self.on_removed(key, value))
     }
 
-    /// Keeps the rows for which `keeps` returns true. It may change them.
+    /// Keeps the rows for which `keeps` returns true. It may change them, so each row is hashed.
     pub fn retain(&mut self, mut keeps: impl FnMut(&K, &mut V) -> bool) {
-        let rows = std::mem::take(self).into_iter();
-        self.extend(rows.filter_map(|(key, mut it)| keeps(&key, &mut it).then_some((key, it))));
+        self.rows.retain(|key, value| {
+            let (of_key, before) = (Hashes::of_key(key), self.sum);
+            Journal::note(&mut self.journal, key, Some(value));
+            self.sum.subtract(of_key, value);
+            if !keeps(key, value) {
+                return false;
+            }
+            self.sum.add(of_key, value);
+            if let Some(journal) = self.journal.as_mut().filter(|_| self.sum == before) {
+                journal.forget_if_same(value);
+            }
+            true
+        });
     }
 
     /// Removes all rows.
     pub fn clear(&mut self) {
         *self = Self::default();
+    }
+
+    fn on_removed(&mut self, key: &K, value: &V) {
+        Journal::note(&mut self.journal, key, Some(value));
+        self.sum.subtract(Hashes::of_key(key), value);
     }
 
     /// Adds a row of a record, whose key must be new.
@@ -171,9 +208,29 @@ impl Hashes {
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), sum: Hashes::default() }
+        Self { rows: BTreeMap::new(), sum: Hashes::default(), journal: None }
     }
 }
+
+impl<K: Clone, V: Clone> Clone for Table<K, V> {
+    fn clone(&self) -> Self {
+        Self { rows: self.rows.clone(), sum: self.sum, journal: None }
+    }
+}
+
+impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Table<K, V> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Table").field("rows", &self.rows).field("sum", &self.sum).finish()
+    }
+}
+
+impl<K: PartialEq, V: PartialEq> PartialEq for Table<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.rows == other.rows && self.sum == other.sum
+    }
+}
+
+impl<K: Eq, V: Eq> Eq for Table<K, V> {}
 
 impl<K, V> Deref for Table<K, V> {
     type Target = BTreeMap<K, V>;
@@ -202,7 +259,7 @@ impl<K, V> IntoIterator for Table<K, V> {
     type IntoIter = btree_map::IntoIter<K, V>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.rows.into_iter()
+        self.into_rows().into_iter()
     }
 }
 
@@ -380,6 +437,22 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
         swap(self, other)
+    }
+
+    #[inline]
+    fn checkpoint(&mut self, saved: &mut Saved) -> usize {
+        self.begin_journal(saved);
+        0
+    }
+
+    fn release_foreign(&mut self, saved: &Saved) {
+        if !self.belongs_to(saved) {
+            self.clear();
+        }
+    }
+
+    fn roll_back(&mut self, saved: &mut Saved) -> bool {
+        runtime::point::is_bug_injected("change-not-undone") || self.undo(saved, |_, _, _| {})
     }
 }
 

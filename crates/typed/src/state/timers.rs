@@ -3,21 +3,98 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 
-use super::table::{read_rows, rows_of};
-use super::{Handler, Part, Records, Stored, Unfit, swap};
+use super::table::{KEY_TEXT_LENGTH_MAX, read_rows, rows_of};
+use super::{Handler, Part, Records, Saved, Stored, Unfit, swap};
+use crate::codec::text;
 use crate::{Data, OnTimer, Table};
+
+/// The deadline of a timer that has failed. As a row it is hashed, stored and migrated like the
+/// others. Programs use `i64::MAX` itself for "never".
+const FAILED: i64 = i64::MAX - 0xFA11;
 
 /// A field of the state whose keys are passed to [`OnTimer::on_timer`] when they are due, in the
 /// order of their deadlines. A cancelled timer never fires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timers<K> {
     deadlines: Table<K, i64>,
+    index: Index<K>,
+}
+
+/// Follows from the deadlines.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Index<K> {
     by_deadline: BTreeSet<(i64, K)>,
+    failed: BTreeSet<K>,
+}
+
+impl<K> Index<K> {
+    const EMPTY: Self = Self { by_deadline: BTreeSet::new(), failed: BTreeSet::new() };
+}
+
+impl<K: Ord + Clone> Index<K> {
+    fn insert(&mut self, key: K, deadline: i64) {
+        match deadline {
+            FAILED => self.failed.insert(key),
+            _ => self.by_deadline.insert((deadline, key)),
+        };
+    }
+
+    fn remove(&mut self, key: &K, deadline: i64) -> bool {
+        match deadline {
+            FAILED => self.failed.remove(key),
+            _ => self.by_deadline.remove(&(deadline, key.clone())),
+        }
+    }
+}
+
+/// What the runner does with timers of any type.
+pub trait AnyTimers {
+    /// The key of the next timer, for people.
+    fn describe_first(&self) -> String;
+    /// Keeps the next timer as failed.
+    fn fail_first(&mut self);
+    /// Takes no time.
+    fn failed_count(&self) -> usize;
+    /// The keys of the failed timers, for people.
+    fn describe_failed(&self) -> Box<dyn Iterator<Item = String> + '_>;
+    /// Sets up to `count_max` failed timers again, and returns their number.
+    fn retry(&mut self, deadline: i64, count_max: usize) -> usize;
+}
+
+fn key_text(key: &impl Data) -> String {
+    runtime::event_log::printable(&format!("{:.KEY_TEXT_LENGTH_MAX$}", text(key)))
+}
+
+impl<K: Data + Ord + Clone> AnyTimers for Timers<K> {
+    fn describe_first(&self) -> String {
+        self.index.by_deadline.first().map(|(_, key)| key_text(key)).unwrap_or_default()
+    }
+
+    fn fail_first(&mut self) {
+        if let Some((_, key)) = self.index.by_deadline.pop_first() {
+            self.set(key, FAILED);
+        }
+    }
+
+    fn describe_failed(&self) -> Box<dyn Iterator<Item = String> + '_> {
+        Box::new(self.failed().map(key_text))
+    }
+
+    fn failed_count(&self) -> usize {
+        self.index.failed.len()
+    }
+
+    fn retry(&mut self, deadline: i64, count_max: usize) -> usize {
+        let keys: Vec<_> = self.failed().take(count_max).cloned().collect();
+        let count = keys.len();
+        keys.into_iter().for_each(|key| self.set(key, deadline));
+        count
+    }
 }
 
 impl<K> Default for Timers<K> {
     fn default() -> Self {
-        Self { deadlines: Table::default(), by_deadline: BTreeSet::new() }
+        Self { deadlines: Table::default(), index: Index::EMPTY }
     }
 }
 
@@ -26,15 +103,21 @@ impl<K: Data + Ord + Clone> Timers<K> {
     pub fn set(&mut self, key: K, deadline: i64) {
         self.cancel(&key);
         self.deadlines.insert(key.clone(), deadline);
-        self.by_deadline.insert((deadline, key));
+        self.index.insert(key, deadline);
     }
 
     /// Returns whether the timer was set.
     pub fn cancel(&mut self, key: &K) -> bool {
-        self.deadlines.remove(key).is_some_and(|it| self.by_deadline.remove(&(it, key.clone())))
+        self.deadlines.remove(key).is_some_and(|it| self.index.remove(key, it))
     }
 
-    /// The deadline of each timer that is set.
+    /// The timers whose handlers have panicked. Each stays until it is set again or cancelled.
+    pub fn failed(&self) -> impl ExactSizeIterator<Item = &K> {
+        self.index.failed.iter()
+    }
+
+    /// The deadline of each timer that is set. That of a [failed](Self::failed) one is never
+    /// reached.
     #[must_use]
     pub const fn deadlines(&self) -> &Table<K, i64> {
         &self.deadlines
@@ -43,11 +126,11 @@ impl<K: Data + Ord + Clone> Timers<K> {
 
 impl<S: OnTimer<K>, K: Data + Ord + Clone> Part<S> for Timers<K> {
     fn next_deadline(&self) -> Option<i64> {
-        self.by_deadline.first().map(|(deadline, _)| *deadline)
+        self.index.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
     fn take_timer(&mut self) -> Option<Handler<S>> {
-        let (_, key) = self.by_deadline.pop_first()?;
+        let (_, key) = self.index.by_deadline.pop_first()?;
         self.deadlines.remove(&key);
         Some(Box::new(|service, context| service.on_timer(context, key)))
     }
@@ -84,7 +167,7 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
         }
         read_rows(record, dropped, |key: K, deadline| {
             self.deadlines.add_stored(key.clone(), deadline)?;
-            self.by_deadline.insert((deadline, key));
+            self.index.insert(key, deadline);
             Ok(())
         })
     }
@@ -102,5 +185,36 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
         swap(self, other)
+    }
+
+    #[inline]
+    fn checkpoint(&mut self, saved: &mut Saved) -> usize {
+        self.deadlines.checkpoint(saved)
+    }
+
+    fn release_foreign(&mut self, saved: &Saved) {
+        self.deadlines.release_foreign(saved);
+    }
+
+    fn roll_back(&mut self, saved: &mut Saved) -> bool {
+        let Self { deadlines, index } = self;
+        let is_replaced = !deadlines.belongs_to(saved);
+        let is_undone = deadlines.undo(saved, |key, new, old| {
+            new.into_iter().for_each(|it| _ = index.remove(key, *it));
+            old.into_iter().for_each(|it| index.insert(key.clone(), *it));
+        });
+        if is_replaced {
+            *index = Index::EMPTY;
+            deadlines.iter().for_each(|(key, it)| index.insert(key.clone(), *it));
+        }
+        is_undone
+    }
+
+    fn as_timers(&self) -> Option<&dyn AnyTimers> {
+        Some(self)
+    }
+
+    fn as_timers_mut(&mut self) -> Option<&mut dyn AnyTimers> {
+        Some(self)
     }
 }

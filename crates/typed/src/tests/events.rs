@@ -13,7 +13,7 @@ use runtime::random::Rng;
 
 use super::data;
 use super::shapes::{Dice, Discount};
-use crate::context::Scope;
+use crate::context::{Effects, Scope};
 use crate::derived::Place;
 use crate::{Codec, Context, Data, Events, Options, Reports, decode, encode_request};
 
@@ -45,7 +45,7 @@ impl<T: Data> ClusteredService for Probe<T> {
         session: Option<ClusterSessionId>,
         _: &[u8],
     ) {
-        let (mut outbox, mut buffer) = (Outbox::default(), Vec::new());
+        let (mut outbox, mut effects) = (Outbox::default(), Effects::default());
         let options = Options { report_codec: Codec::Json, ..Options::default() };
         let mut context = Context::<Sender<T>>::new(Scope {
             cluster: cluster.reborrow(),
@@ -53,10 +53,13 @@ impl<T: Data> ClusteredService for Probe<T> {
             outbox: &mut outbox,
             caller: None,
             options: &options,
-            buffer: &mut buffer,
+            effects: &mut effects,
+            repeated_time: None,
             is_exact: self.is_exact,
         });
-        self.results = Some((context.emit(&self.value), context.report(1, &self.value)));
+        let results = (context.emit(&self.value), context.report(1, &self.value));
+        assert_eq!(effects.event_ends.len(), usize::from(results.0.is_ok()));
+        self.results = Some(results);
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
@@ -70,9 +73,7 @@ fn send(value: impl Data, is_exact: bool) -> Results {
     let mut cluster = TestCluster::new(Probe { value, is_exact, results: None });
     cluster.open(1);
     cluster.message(1, b"send");
-    let results = cluster.service.results.unwrap();
-    assert_eq!(cluster.events.len(), usize::from(results.0.is_ok()));
-    results
+    cluster.service.results.unwrap()
 }
 
 data! {

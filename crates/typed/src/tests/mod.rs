@@ -5,6 +5,7 @@ mod edits;
 mod events;
 mod shapes;
 mod snapshots;
+mod transactions;
 
 use crate::Stored;
 

@@ -62,6 +62,32 @@ messages! {
             format: i32,
             is_of_shutdown: bool,
         }
+        /// Handlers that have panicked before a marker. A service sends it to its consensus module
+        /// before its vote. In the log it precedes the fingerprint, and binds every program.
+        Failed = 1904 {
+            /// 0 if a service only asks for a marker.
+            marker_position: i64,
+            position: i64,
+            /// Bit `n` stands for `position + n`.
+            mask: i64,
+            service_id: i32,
+        }
+        /// A service has executed what the log calls failed or skipped. It asks its consensus
+        /// module to start again from the snapshot.
+        ReloadWanted = 1905 { service_id: i32 }
+    }
+}
+
+impl StateVote {
+    /// A flag in `rules`: handlers have failed before the marker, and no fingerprint covers that.
+    pub const HAS_FAILURES: i32 = i32::MIN;
+}
+
+impl Failed {
+    /// The positions of the handlers, ascending.
+    pub fn positions(self) -> impl Iterator<Item = i64> {
+        let bits = (0..64).filter(move |bit| self.mask >> bit & 1 == 1);
+        bits.map(move |bit| self.position.saturating_add(bit))
     }
 }
 
@@ -69,6 +95,11 @@ messages! {
 pub const RECEIPT_FILE_LENGTH: usize = 4096;
 /// Position, hash, build and a checksum, each as an i64.
 pub const RECEIPT_LENGTH: usize = 32;
+
+/// In that file: the position of the handler that runs, as an i64, or 0.
+pub const RUNNING_HANDLER_OFFSET: usize = 128;
+/// The position of a handler from which an earlier process has not returned, or 0.
+pub const INTERRUPTED_HANDLER_OFFSET: usize = 136;
 
 /// Says that a build has answered nothing beyond a position on one member, and from which state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -158,6 +158,35 @@ messages! {
     }
 }
 
+/// What tells a busy member from a lost one (docs/internals/queries.md).
+#[doc(hidden)]
+pub mod load {
+    use crate::message::messages;
+    use crate::time::Nanos;
+
+    /// The reason with which a member returns a query that it has not begun, because of others.
+    pub const BUSY: &str = "the service is busy with other queries";
+    /// The reason with which a client gives up a query, so that it ends no further member.
+    pub const FATAL: &str = "a member was lost while it ran this query, so no other one gets it";
+    /// For how long a query may wait behind others.
+    pub const QUEUE_TIME_MAX: Nanos = Nanos::from_millis(200);
+    /// After this time a query counts as slow, and a [`SlowQuery`] is due at this interval.
+    pub const NOTICE_INTERVAL: Nanos = Nanos::from_millis(50);
+
+    messages! {
+        /// Earlier clients skip these, and earlier consensus modules get none.
+        #[non_exhaustive]
+        pub enum QueryLoad: schema 111 version 17 {
+            /// From a container, before it calls the service. The answer says that the call has
+            /// returned. If the answer is held back, this message with the time 0 does.
+            QueryBegun = 1312 { session_id: i64, query_id: i64, epoch_ns: i64, service_id: i32 }
+            /// To the clients that have asked a service lately. `query_id` is 0 for all but the
+            /// sender of the query, and `duration_ns` is 0 once the service has returned.
+            SlowQuery = 1313 { session_id: i64, query_id: i64, duration_ns: i64, service_id: i32 }
+        }
+    }
+}
+
 /// Resizes `buffer` to the length of the message, and encodes the message into it.
 ///
 /// # Panics

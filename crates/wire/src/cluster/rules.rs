@@ -7,13 +7,20 @@ use crate::message::messages;
 /// A report has the newest skipped positions, up to this number.
 pub const SKIPPED_MAX: usize = 100;
 /// The newest format of what members store and compute (docs/operating/upgrade.md).
-pub const FORMAT: u32 = 5;
-/// The first format with fingerprints. Later ones change nothing that a typed service stores.
+pub const FORMAT: u32 = 6;
+/// The first format with fingerprints.
 #[doc(hidden)]
 pub const FINGERPRINTS_FORMAT: u32 = 4;
 /// The first format in which idempotency keys age by running time.
 #[doc(hidden)]
 pub const RUNNING_TIME_FORMAT: u32 = 5;
+/// The first format in which a handler that panics fails alone.
+#[doc(hidden)]
+pub const FAILURES_FORMAT: u32 = 6;
+/// The query for the timers of a typed service that have failed, and the command that sets them
+/// again. The answer is a text for people.
+#[doc(hidden)]
+pub const FAILED_TIMERS: &[u8] = b"\x04timers";
 /// No rules have this bit. So a program without formats takes [`Signal::Format`] for a switch to
 /// rules that it lacks, and ends.
 const FORMAT_BIT: u32 = 1 << 31;
@@ -200,6 +207,8 @@ pub enum Signal {
     Constant(Limit, u64),
     /// An operator sets a limit.
     SetLimit(Limit, u64),
+    /// More timers are due than one alarm fires. The number only tells such signals apart.
+    MoreTimers(u32),
 }
 
 impl Signal {
@@ -215,6 +224,7 @@ impl Signal {
             Self::Rehearse(rules) => (4, rules as i64),
             Self::Constant(limit, value) => (5, limit.pack(value)),
             Self::SetLimit(limit, value) => (6, limit.pack(value)),
+            Self::MoreTimers(number) => (7, number as i64),
         };
         (SIGNAL as i64 + kind) << 56 | value
     }
@@ -230,7 +240,8 @@ impl Signal {
         let of_limits = Limit::unpack(value)
             .into_iter()
             .flat_map(|(limit, it)| [Self::Constant(limit, it), Self::SetLimit(limit, it)]);
-        all.into_iter().chain([Self::Rehearse(rules)]).chain(of_limits).find(|it| it.id() == id)
+        let later = [Self::Rehearse(rules), Self::MoreTimers(rules)];
+        all.into_iter().chain(later).chain(of_limits).find(|it| it.id() == id)
     }
 
     /// Whether only the consensus module of the leader sets this timer, after checks that hold only

@@ -9,6 +9,7 @@ use coracle_wire::cluster::files::FileMessage;
 use coracle_wire::cluster::fingerprint::FingerprintMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
 use coracle_wire::cluster::progress::MemberProgress;
+use coracle_wire::cluster::query::load::QueryLoad;
 use coracle_wire::cluster::repair::RepairMessage;
 use coracle_wire::cluster::rules::{ReleaseMessage, RulesMessage};
 use coracle_wire::cluster::state_hash::StateHashMessage;
@@ -80,4 +81,10 @@ fn the_messages_about_the_files_of_a_snapshot_are_decoded_to_their_fields() {
 #[test]
 fn the_messages_of_a_feed_are_decoded_to_their_fields() {
     assert_fields(include_str!("data/feed.txt"), |it| format!("{:?}", FeedMessage::decode(it)));
+}
+
+#[test]
+fn the_notices_of_slow_queries_are_decoded_to_their_fields() {
+    let decode = |bytes: &[u8]| format!("{:?}", QueryLoad::decode(bytes));
+    assert_fields(include_str!("data/query_load.txt"), decode);
 }

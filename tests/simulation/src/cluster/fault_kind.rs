@@ -213,6 +213,12 @@ named! {
         NewAddress: "new-address",
         /// For a moment, each client sends hundreds of messages a second.
         Burst: "burst",
+        /// A reader sends a query that takes up to 2 s.
+        SlowQuery: "slow-query",
+        /// The shop panics at one command on one node, which has the same build as the others.
+        LonePanic: "lone-panic",
+        /// All nodes get a build of the shop that no longer panics, one by one or at once.
+        RepairedBuild: "repaired-build",
     }
 }
 
@@ -245,6 +251,7 @@ impl FaultKind {
         Self::Suspend,
         Self::NewAddress,
         Self::Burst,
+        Self::SlowQuery,
     ];
 
     /// User events that put the last copy of something at risk. They are scheduled like the others.
@@ -267,6 +274,8 @@ impl FaultKind {
         Self::NewBuild,
         Self::Migration,
         Self::FragileRow,
+        Self::LonePanic,
+        Self::RepairedBuild,
     ];
 
     /// Lasting faults: they begin when the cluster has recovered from all other faults, and the

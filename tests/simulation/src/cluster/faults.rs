@@ -82,6 +82,7 @@ impl SimulationRun {
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),
             _ if FaultKind::THREATS.contains(&kind) => self.threaten(event, member, rng),
+            FaultKind::SlowQuery => self.order_slow_query(rng),
             FaultKind::Activate => self.activate(),
             FaultKind::FragileRow => self.add_fragile_row(event.number, member, rng),
             _ if FaultKind::SHOP_EVENTS.contains(&kind) => self.releases.due.push_back(event),

@@ -109,6 +109,14 @@ named! {
         KeysAgeInOutage: "keys-age-in-outage",
         /// Events age by a jump of the log's time.
         FeedAgesByJump: "feed-ages-by-jump",
+        /// A table keeps what a failed handler has changed.
+        ChangeNotUndone: "change-not-undone",
+        /// A replay executes the handlers that the log calls failed.
+        ReplayIgnoresFailures: "replay-ignores-failures",
+        /// A leader answers that a command has failed before a quorum agrees.
+        FailureAnsweredAtOnce: "failure-answered-at-once",
+        /// A client takes a member that runs its query for a lost one.
+        SlowQueryRepeated: "slow-query-repeated",
     }
 }
 

@@ -12,9 +12,13 @@ use cluster_client::{Config, FixedCredentials, QueryClient, QueryFailure, QueryO
 use connection::{ClusterConnection, PendingQuery};
 use runtime::random::Rng;
 use runtime::{Nanos, Now, Work};
+use wire::cluster::query::load::FATAL;
 
 use super::connections::poll_once;
 use super::oracle::{Oracle, Phase};
+use super::plan::FaultKind;
+use super::simulation::SimulationRun;
+use crate::lock;
 
 /// Maximum number of open queries of a reader.
 const WINDOW: usize = 4;
@@ -36,6 +40,25 @@ pub(super) struct Queries {
     pub(super) barred_members: BTreeSet<usize>,
     /// Members whose service does not implement queries.
     pub(super) unsupported_by: BTreeSet<usize>,
+    /// The tenths of a second that the next query to all members takes.
+    next_slow: Option<u8>,
+    slow_until: Nanos,
+}
+
+/// The first byte of a slow query. The second has its tenths of a second.
+pub(super) const SLOW: u8 = 0xFE;
+
+impl SimulationRun {
+    /// It ends before the faults do, because a member takes no part in an election meanwhile.
+    pub(super) fn order_slow_query(&mut self, rng: &mut Rng) {
+        if self.plan.has_queries {
+            let mut oracle = lock(&self.oracle);
+            oracle.queries.next_slow = Some(1 + rng.below(20) as u8);
+            oracle.queries.slow_until = Nanos::from_millis(self.scenario.end.cast_signed());
+            drop(oracle);
+            self.count_fault(FaultKind::SlowQuery);
+        }
+    }
 }
 
 /// Sends the queries of a reader or a consumer.
@@ -96,12 +119,14 @@ pub(super) struct Reader {
     member: Option<usize>,
     /// By query id: the lowest event number that the answer may have, and when the query was sent.
     open: BTreeMap<i64, (u64, Nanos)>,
+    /// The ids of its slow queries.
+    slow: Vec<i64>,
     next_submit: Nanos,
 }
 
 impl Reader {
     pub(super) const fn new(client: Asker, member: Option<usize>, now: Now) -> Self {
-        Self { client, member, open: BTreeMap::new(), next_submit: now.mono }
+        Self { client, member, open: BTreeMap::new(), slow: Vec::new(), next_submit: now.mono }
     }
 
     /// A reader for each member in `config`, and with `asks_all` one that asks all of them. Only a
@@ -138,7 +163,11 @@ impl Reader {
         if is_active && now.mono >= self.next_submit {
             self.next_submit = now.mono + Nanos::from_millis(rng.below(PAUSE_MAX_MS).cast_signed());
             if self.open.len() < WINDOW {
-                let id = self.client.submit(b"", now)?;
+                let tenths = oracle.queries.next_slow.take_if(|_| self.member.is_none());
+                let query = tenths.map(|it| vec![SLOW, it]).unwrap_or_default();
+                let id = self.client.submit(&query, now)?;
+                self.slow.extend(tenths.map(|_| id));
+                oracle.totals.slow_queries += u64::from(tenths.is_some());
                 self.open.insert(id, (oracle.queries.highest_seen, oracle.now));
             }
         }
@@ -149,6 +178,8 @@ impl Reader {
                 oracle.queries.silent_members.retain(|&it| Some(it) != member);
             }
             (Some(_), Err(QueryFailure::Timeout { .. })) => {}
+            (Some(_), Err(QueryFailure::Refused { reason }))
+                if reason.ends_with(FATAL) && self.slow.contains(&id) => {}
             (_, result) => oracle.fail(format!("I-31: query {id} has the result {result:?}")),
         });
         if member.is_none() {
@@ -164,6 +195,14 @@ impl Reader {
 pub(super) const BARRED_ANSWER: &[u8] = b"barred";
 
 impl Oracle {
+    pub(super) fn run_slow_query(&mut self, member: usize, tenths: u8) {
+        let left = (self.queries.slow_until - self.now).max(Nanos(0));
+        let span = Nanos::from_millis(100 * i64::from(tenths)).min(left);
+        sim::advance_stopwatch(span);
+        self.service_times.occupy(member, self.now, span);
+        self.totals.slow_query_runs += 1;
+    }
+
     fn on_query_answered(&mut self, member: i32, lowest: u64, answer: &[u8]) {
         self.totals.queries += 1;
         if answer == BARRED_ANSWER {

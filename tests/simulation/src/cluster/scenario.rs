@@ -79,7 +79,8 @@ impl Scenario {
     pub fn draw_with(seed: u64, requested: &[FaultKind]) -> Self {
         let mut scenario = Self::draw_passing_faults(seed, requested);
         scenario.plan.draw_features(&mut Rng::new(seed, "features"));
-        scenario.plan.has_queries |= requested.contains(&FaultKind::DeposeLeader);
+        scenario.plan.has_queries |=
+            [FaultKind::DeposeLeader, FaultKind::SlowQuery].iter().any(|it| requested.contains(it));
         let plan = &mut scenario.plan;
         plan.wire = requested.contains(&FaultKind::ChangeKeys).then_some(Wire::Keys).or(plan.wire);
         // Flipped bits do no harm to sealed datagrams, so all checks apply.
@@ -138,6 +139,20 @@ impl Scenario {
         self.fault_events.clear();
         (self.plan.listed_member_count, self.plan.kills_voters) = (None, false);
         Self { end: FIRST_FAULT_MS, ..self }
+    }
+
+    /// This scenario with only the passing faults of its first seconds. Later events of the
+    /// `requested` kinds move into that time.
+    #[must_use]
+    pub fn shortened(mut self, seconds: u16, requested: &[FaultKind]) -> Self {
+        let span = 1_000 * u64::from(seconds.max(1));
+        for event in self.fault_events.iter_mut().filter(|it| requested.contains(&it.kind)) {
+            event.at = FIRST_FAULT_MS + event.at.saturating_sub(FIRST_FAULT_MS) % span;
+        }
+        self.end = self.end.min(FIRST_FAULT_MS + span);
+        self.fault_events.sort_by_key(|event| event.at);
+        self.fault_events.retain(|event| event.at < self.end);
+        Self { lasting_events: Vec::new(), ..self }
     }
 
     /// This scenario with frequent snapshots by a follower, and a purge after each.

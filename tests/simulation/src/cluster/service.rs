@@ -520,7 +520,7 @@ impl ClusteredService for HashChainService {
 
     /// An empty query reads the state. Scenarios send the other ones.
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        let (oracle, member) = (lock(&self.oracle), self.member);
+        let (mut oracle, member) = (lock(&self.oracle), self.member);
         match query.message() {
             // The member must keep this answer from the client.
             _ if oracle.queries.barred_members.contains(&member) => answer.extend(BARRED_ANSWER),
@@ -528,6 +528,10 @@ impl ClusteredService for HashChainService {
                 return Err(QueryError::Unsupported);
             }
             b"" => answer.extend(self.state.summary()),
+            &[super::queries::SLOW, tenths] => {
+                oracle.run_slow_query(member, tenths);
+                answer.extend(self.state.summary());
+            }
             b"principal" => answer.extend(query.principal()),
             b"too much" => answer.resize(1 << 20, 0),
             b"refuse" => return Err(QueryError::Refused("no such account".to_string())),

@@ -11,6 +11,10 @@ totals! {
     acknowledged: "messages acknowledged",
     /// Queries that were answered.
     queries: "queries answered",
+    /// Queries that take long.
+    slow_queries: "slow queries sent",
+    /// How often a member has run one of them.
+    slow_query_runs: "slow queries run",
     /// Reports that clients received.
     reports: "reports received",
     /// How often a member compared its state hash with that of another member.
@@ -98,6 +102,8 @@ totals! {
     refused_keys: "keys without room",
     /// Commands that the shop has answered.
     shop_answers: "commands answered by the shop",
+    /// Those of them at which it has panicked.
+    failed_commands: "commands that failed alone",
     /// Queries that the shop has answered.
     shop_queries: "queries answered by the shop",
     /// Events of the shop that its customer has read.

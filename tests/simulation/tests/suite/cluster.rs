@@ -105,7 +105,7 @@ fn a_purge_without_a_quorum_is_found() {
 /// no recording (I-17). A standby that has copied such a snapshot ends (I-33).
 #[test]
 fn a_copied_snapshot_with_foreign_recording_ids_is_found() {
-    let violation = first_violation(InjectedBug::CopyWithForeignIds, 5);
+    let violation = first_violation(InjectedBug::CopyWithForeignIds, 8);
     assert!(["I-15", "I-17", "I-33"].iter().any(|id| violation.starts_with(id)), "{violation}");
 }
 

@@ -7,7 +7,8 @@ use coracle_simulation::cluster::{Failure, InjectedBug, Outcome, Totals, run_sce
 /// Runs events, each of which is a time, a kind and a number. The number decides the details.
 fn run(events: &[(u64, &str, u64)], bug: InjectedBug) -> Result<Outcome, Failure> {
     let settings = "seed 7\nmembers 3\nlisted all\nhostile no\nvoters no\npoints none\nsync data
-                    client-hosts 1\nclients 1\nrate 8\nsnapshots 6000\nshop yes\ncopy standby";
+                    client-hosts 1\nclients 1\nrate 8\nsnapshots 6000\nshop yes\ncopy standby
+                    queries yes";
     let end = events.last().unwrap().0 + 6_000;
     let events = events.iter().map(|(at, kind, number)| format!("at {at} {kind} {number}\n"));
     run_scenario(
@@ -71,4 +72,28 @@ fn a_snapshot_with_a_row_that_it_cannot_restore_does_not_count() {
     let events = [(9_000, "fragile-row", 0), (9_500, "fragile-row", 1), (10_500, "fragile-row", 2)];
     assert!(totals(&events).shop_loads > 0);
     assert_found(&events, InjectedBug::SnapshotNotReadBack, &["I-52"]);
+}
+
+#[test]
+fn a_member_that_panics_alone_ends_and_its_caller_gets_the_answer_of_the_others() {
+    let events = releases("lone-panic");
+    let totals = totals(&events);
+    assert!(totals.wrong_exits > 0 && totals.careless_futures == 0, "{totals:?}");
+    assert_found(&events, InjectedBug::FailureAnsweredAtOnce, &["I-50", "I-51"]);
+}
+
+#[test]
+fn a_repaired_build_replays_to_the_state_in_which_the_commands_have_failed() {
+    let events = |number| [(5_000, "repaired-build", number)];
+    assert!((0..4).all(|number| totals(&events(number)).failed_commands > 0));
+    assert_found(&events(0), InjectedBug::ReplayIgnoresFailures, &["I-51"]);
+    assert_found(&events(0), InjectedBug::ChangeNotUndone, &["I-50"]);
+}
+
+#[test]
+fn a_slow_query_runs_once() {
+    let events: Vec<_> = (0..5).map(|it| (2_500 + 2_500 * it, "slow-query", it)).collect();
+    let totals = totals(&events);
+    assert_eq!((totals.slow_queries, totals.slow_query_runs), (5, 5));
+    assert!(run(&events, InjectedBug::SlowQueryRepeated).unwrap().totals.slow_query_runs > 5);
 }

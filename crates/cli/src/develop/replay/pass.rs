@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use coracle::replay::{Batch, EventText, RulesState, StateText, WORKER_FLAG, Worker, WorkerError};
-use coracle::wire::cluster::fingerprint::Fingerprint;
+use coracle::wire::cluster::fingerprint::{Failed, Fingerprint};
 use coracle::wire::message::Message as _;
 
 use super::source::{Messages, Source};
@@ -64,6 +64,7 @@ impl<'a> Pass<'a> {
         let mut workers = Vec::new();
         for build in builds {
             let worker = Worker::spawn(build.command()?, &source.start).and_then(|mut worker| {
+                source.failed.iter().try_for_each(|at| worker.fail(*at))?;
                 source.skipped.iter().try_for_each(|at| worker.skip(*at)).map(|()| worker)
             });
             workers.push(worker.map_err(|error| format!("{build}: {error}"))?);
@@ -100,7 +101,9 @@ impl<'a> Pass<'a> {
         let (before, mut length) = (self.count, 0);
         while self.count < count_max.min(before + BATCH_EVENTS) && length < BATCH_LENGTH {
             let Some((position, message)) = self.log.next()? else { break };
-            if self.ignores_fingerprints && Fingerprint::decode(message).is_ok() {
+            let is_verdict =
+                Fingerprint::decode(message).is_ok() || Failed::decode(message).is_ok();
+            if self.ignores_fingerprints && is_verdict {
                 continue;
             }
             for (worker, build) in self.workers.iter_mut().zip(self.builds) {

@@ -18,7 +18,7 @@ use coracle::consensus::SnapshotEntry;
 use coracle::replay::ReplayStart;
 use coracle::runtime::files::Files;
 use coracle::wire::archive::catalog::RecordingState;
-use coracle::wire::cluster::fingerprint::SnapshotFingerprint;
+use coracle::wire::cluster::fingerprint::{Failed, SnapshotFingerprint};
 use coracle::wire::cluster::log::Log;
 use coracle::wire::cluster::query::encode_into;
 use coracle::wire::cluster::rules::Signal;
@@ -74,6 +74,7 @@ pub(super) struct Source {
     snapshot: Option<Recording>,
     pub(super) start: ReplayStart,
     pub(super) skipped: BTreeSet<i64>,
+    pub(super) failed: Vec<i64>,
     pub(super) ignores_fingerprints: bool,
     /// Whether the snapshot counts as that of a shutdown.
     assumes_shutdown: bool,
@@ -128,25 +129,31 @@ impl Source {
             snapshot,
             start,
             skipped,
+            failed: Vec::new(),
             ignores_fingerprints: arguments.ignore_fingerprints || arguments.outputs_only,
             assumes_shutdown: arguments.switch,
         };
-        source.skipped.extend(source.confirmed_skips(from..end));
+        let (skipped, failed) = source.verdicts(from..end);
+        source.skipped.extend(skipped);
+        source.failed = if arguments.ignore_fingerprints { Vec::new() } else { failed };
         source.start.app_version = source.app_version()?;
         Ok(source)
     }
 
-    /// The log confirms a skip only later. The replay itself reports damage, if it gets that far.
-    fn confirmed_skips(&self, range: Range<i64>) -> Vec<i64> {
-        let (mut log, mut found) = (self.messages("log", &self.log, range), Vec::new());
+    /// The skipped and the failed positions, which the log names only later. The replay itself
+    /// reports damage, if it gets that far.
+    fn verdicts(&self, range: Range<i64>) -> (Vec<i64>, Vec<i64>) {
+        let mut log = self.messages("log", &self.log, range);
+        let (mut skipped, mut failed) = (Vec::new(), Vec::new());
         while let Ok(Ok(Some((_, message)))) = log.as_mut().map(Messages::next) {
             if let Ok(Some(Log::TimerEvent(event))) = Log::decode(message)
                 && let Some(Signal::Skipped(position)) = Signal::of(event.correlation_id)
             {
-                found.push(position);
+                skipped.push(position);
             }
+            failed.extend(Failed::decode(message).into_iter().flat_map(Failed::positions));
         }
-        found
+        (skipped, failed)
     }
 
     /// The version of the application, from the first message of the snapshot or of the log.

@@ -164,4 +164,8 @@ impl Egress for RecordingEgress<'_> {
     fn response_channel(&self, session: ClusterSessionId) -> Option<(&str, StreamId)> {
         self.inner.response_channel(session)
     }
+
+    fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
+        self.inner.on_failed_handler(position, cause);
+    }
 }

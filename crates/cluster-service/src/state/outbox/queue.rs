@@ -33,6 +33,15 @@ pub(super) struct Queue {
     offsets: VecDeque<usize>,
 }
 
+/// What a new report changes in a queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueueEnd {
+    count: usize,
+    sent: usize,
+    digest: u64,
+    has_had_reports: bool,
+}
+
 impl Queue {
     /// An empty queue whose first report will be numbered `number + 1`.
     pub(super) fn starting_after(number: i64) -> Self {
@@ -64,6 +73,19 @@ impl Queue {
         self.digest = StateHasher::new().hash(self.digest).bytes(report).finish();
         self.has_had_reports = true;
         self.push_restored(report);
+    }
+
+    pub(super) fn end(&self) -> QueueEnd {
+        let Self { sent, digest, has_had_reports, .. } = *self;
+        QueueEnd { count: self.len(), sent, digest, has_had_reports }
+    }
+
+    /// Takes back the reports that were pushed after `end`.
+    pub(super) fn truncate(&mut self, end: QueueEnd) {
+        self.bytes.truncate(self.report_start(end.count));
+        self.offsets.truncate(end.count);
+        (self.sent, self.digest, self.has_had_reports) =
+            (end.sent, end.digest, end.has_had_reports);
     }
 
     /// Adds a report that `digest` already includes.

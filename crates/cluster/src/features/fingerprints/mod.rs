@@ -17,7 +17,7 @@ use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
     pub const COUNTERS;
-    /// The format in force: 3 or 4 until `coracle activate`. Exists if a service has a state hash
+    /// The format in force: 3 to 5 until `coracle activate`. Exists if a service has a state hash
     /// or idempotency keys.
     FORMAT = 953, "Cluster format" => "member_format";
     /// Why output waits for long: 1 the state of this member is not confirmed yet; on the leader
@@ -76,6 +76,11 @@ impl Feature for Fingerprints {
 
     #[inline]
     fn before_tick(&mut self, member: &mut Member, _: bool, now: Now) -> Work {
+        if !member.services.failures.is_empty() {
+            for failed in member.services.failures.drain(..) {
+                member.core.handle_extension(now, Extension::Failed(failed));
+            }
+        }
         while let Some(vote) = member.services.votes.pop() {
             self.on_own_vote(member, vote, now);
         }

@@ -7,6 +7,7 @@
 //! before the query arrived. The service's container waits until the service has reached that
 //! position. Streams and counters are created when a client needs them.
 
+mod running;
 mod services;
 mod sessions;
 pub(crate) mod standby;
@@ -149,6 +150,8 @@ impl Queries {
     ) -> Result<(), Event> {
         match message {
             FromQueryClient::QueryConnect(connect) => {
+                // A client asks again for its session when it has given up waiting for answers.
+                self.services.abandon(connect.session_id);
                 return self.sessions.connect(connect, key, now).map_err(Event::InvalidRequest);
             }
             FromQueryClient::QueryChallengeResponse(response) => {
@@ -162,7 +165,7 @@ impl Queries {
     /// Queues a query for its service. If the query's session is not open, the query is dropped,
     /// and the client has to open the session again.
     fn on_query(&mut self, core: Option<&mut Consensus>, request: &QueryRequest<'_>, now: Now) {
-        let Some(principal) = self.sessions.principal(request.session_id) else { return };
+        let Some(principal) = self.sessions.on_query(request.session_id, now.mono) else { return };
         let queued = match self.state_differs {
             true => Err((AnswerStatus::Unavailable, STATE_DIFFERS)),
             false => {
@@ -197,6 +200,7 @@ impl Queries {
         };
         let mut work = Work::done(messages).due(due);
         work = work.and(services.do_work((&position, are_running), now, errors, on_answer));
+        services.running.notices.drain(..).for_each(|notice| sessions.notify(notice));
         if is_full_pass && !sessions.is_empty() {
             sessions.announce_members(settings);
             work = work.and(sessions.do_work(&mut *clients.authenticator, now, errors));

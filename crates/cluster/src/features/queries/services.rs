@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use client::{ExclusivePublication, FragmentAssembler, Handle, ImageEvent, Subscription};
 use consensus::{ModuleState, ReadTicket};
 use runtime::{Nanos, Now, Work};
+use wire::cluster::query::load::{BUSY, QueryBegun};
 use wire::cluster::query::{
     AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, ServiceAnswer, ServiceQuery, answer_stream,
     encode_into, query_stream,
@@ -16,7 +17,8 @@ use wire::cluster::query::{
 use wire::message::Message as _;
 use wire::position::Position;
 
-use super::{Event, POLL_INTERVAL, Resource, answer_term_length, failure_answer, offer};
+use super::running::RunningQueries;
+use super::{Event, POLL_INTERVAL, Resource, answer_term_length, failure_answer};
 use crate::member::Errors;
 use crate::options::config::{ChannelsConfig, Settings};
 
@@ -45,6 +47,7 @@ pub(super) struct QueryServices {
     /// By service id. A service has a queue from its first query on.
     queues: BTreeMap<i32, Queue>,
     answers: Option<Resource<Subscription>>,
+    pub(super) running: RunningQueries,
     assembler: FragmentAssembler,
     buffer: Vec<u8>,
 }
@@ -67,6 +70,7 @@ struct WaitingQuery {
     /// `None` on a standby, whose queries get the read position -1.
     ticket: Option<ReadTicket>,
     deadline: Nanos,
+    is_abandoned: bool,
     principal_length: usize,
     payload_length: usize,
 }
@@ -80,6 +84,7 @@ impl QueryServices {
             term_length: answer_term_length(settings),
             queues: BTreeMap::new(),
             answers: None,
+            running: RunningQueries::default(),
             assembler: FragmentAssembler::new(),
             buffer: Vec::new(),
         }
@@ -106,6 +111,9 @@ impl QueryServices {
         }
         if payload.len() > PAYLOAD_LENGTH_MAX {
             return Err((AnswerStatus::Refused, "the query exceeds the limit of 120 KiB"));
+        }
+        if self.running.is_busy(service_id, now.mono) {
+            return Err((AnswerStatus::Unavailable, BUSY));
         }
         let Self { handle, service_stream_id, term_length, queues, answers, .. } = self;
         answers.get_or_insert_with(|| {
@@ -134,10 +142,17 @@ impl QueryServices {
             query_id,
             ticket,
             deadline: now.mono + QUERY_TIMEOUT,
+            is_abandoned: false,
             principal_length: principal.len(),
             payload_length: payload.len(),
         });
         Ok(())
+    }
+
+    /// Drops the waiting queries of a client that has sent them elsewhere.
+    pub(super) fn abandon(&mut self, session_id: i64) {
+        let queries = self.queues.values_mut().flat_map(|queue| &mut queue.queries);
+        queries.for_each(|query| query.is_abandoned |= query.session_id == session_id);
     }
 
     /// Passes queries with a read position to their services. Passes the services' answers, and the
@@ -150,7 +165,7 @@ impl QueryServices {
         errors: &mut Errors,
         mut on_answer: impl FnMut(&ServiceAnswer<'_>),
     ) -> Work {
-        let Self { queues, answers, assembler, buffer, .. } = self;
+        let Self { queues, answers, running, assembler, buffer, .. } = self;
         let mut work = Work::NONE;
         queues.retain(|_, queue| {
             if let Err(error) = queue.publication.poll() {
@@ -169,8 +184,14 @@ impl QueryServices {
                 });
                 work = work.and(Work::done(subscription.poll(FRAGMENT_LIMIT, |fragment| {
                     assembler.on_fragment(fragment, |message| {
+                        if let Ok(query) = QueryBegun::decode(message.payload()) {
+                            return running.on_begun(query, now);
+                        }
                         match ServiceAnswer::decode(message.payload()) {
-                            Ok(answer) => on_answer(&answer),
+                            Ok(answer) => {
+                                running.on_answer(answer.session_id, answer.query_id);
+                                on_answer(&answer);
+                            }
                             Err(error) => errors.report(Event::InvalidAnswer(error)),
                         }
                     });
@@ -182,7 +203,7 @@ impl QueryServices {
             }
             Some(Ok(None)) | None => {}
         }
-        work
+        work.due(running.poll(now.mono))
     }
 }
 
@@ -210,7 +231,7 @@ impl Queue {
             let (encoded_principal, payload) =
                 self.bytes.as_slices().0[..length].split_at(principal_length);
             let position = query.ticket.map_or(Some(Position(-1)), read_position);
-            let is_sent = position.is_some_and(|position| {
+            let is_sent = position.filter(|_| !query.is_abandoned).is_some_and(|position| {
                 let read_position = position.0;
                 let message = ServiceQuery {
                     session_id,
@@ -220,9 +241,11 @@ impl Queue {
                     payload,
                 };
                 encode_into(&message, buffer);
-                offer(publication, buffer)
+                // The container drops what is too old. The first offer may only end a term.
+                (0..2)
+                    .any(|_| publication.offer_with_reserved(&[buffer], |_, _| now.epoch.0).is_ok())
             });
-            if !is_sent {
+            if !is_sent && !query.is_abandoned {
                 let (status, reason) = match position {
                     _ if is_subscription_overdue && are_running => (
                         AnswerStatus::Unsupported,

@@ -7,6 +7,7 @@ use client::{ExclusivePublication, Handle};
 use consensus::{ClusterSessionId, Verdict};
 use runtime::identity::Identity;
 use runtime::{Nanos, Now, Work};
+use wire::cluster::query::load::SlowQuery;
 use wire::cluster::query::{
     AnswerStatus, QueryChallengeResponse, QueryConnect, QueryResponse, QuerySessionEvent,
     ServiceAnswer, SessionStatus, TERM_LENGTH, encode_into,
@@ -36,6 +37,8 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 const FIRST_AUTHENTICATOR_ID: i64 = 1 << 62;
 /// How often the open sessions are checked for clients that are gone.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(100);
+/// A client hears of a slow query if it has asked at most this long before that began.
+const INTEREST: Nanos = Nanos::from_secs(1);
 
 pub(super) struct QuerySessions {
     handle: Handle,
@@ -65,6 +68,7 @@ struct Session {
     phase: Phase,
     /// The session ends at this time unless it is open.
     deadline: Nanos,
+    asked_at: Nanos,
     publication: Resource<ExclusivePublication>,
     /// Messages that wait because of back pressure, and the sum of their lengths.
     backlog: VecDeque<Vec<u8>>,
@@ -121,8 +125,10 @@ impl QuerySessions {
     }
 
     /// Clients learn whether this member leads, so that they can prefer followers.
-    pub(super) const fn set_leading(&mut self, is_leading: bool) {
-        self.is_leading = is_leading;
+    pub(super) fn set_leading(&mut self, is_leading: bool) {
+        if !std::mem::replace(&mut self.is_leading, is_leading) && is_leading {
+            self.repeat_events();
+        }
     }
 
     /// Tells all clients the endpoints of the members if these have changed.
@@ -134,6 +140,10 @@ impl QuerySessions {
         let mut members = settings.members.clone();
         members.sort_by_key(|member| member.id != settings.own.id);
         self.endpoints = (all.clone(), ingress_endpoints(&members));
+        self.repeat_events();
+    }
+
+    fn repeat_events(&mut self) {
         for (id, session) in &mut self.sessions {
             if let Phase::Open { is_event_due, .. } = &mut session.phase {
                 *is_event_due = true;
@@ -146,11 +156,24 @@ impl QuerySessions {
         self.sessions.get(&session_id).is_some_and(|session| session.key.as_ref() != key)
     }
 
-    /// `None` unless the session is open.
-    pub(super) fn principal(&self, session_id: i64) -> Option<&[u8]> {
-        match &self.sessions.get(&session_id)?.phase {
-            Phase::Open { principal, .. } => Some(principal),
-            _ => None,
+    /// Notes a query, and returns its principal; `None` unless the session is open.
+    pub(super) fn on_query(&mut self, session_id: i64, now: Nanos) -> Option<&[u8]> {
+        let session = self.sessions.get_mut(&session_id)?;
+        let Phase::Open { principal, .. } = &session.phase else { return None };
+        session.asked_at = now;
+        Some(principal)
+    }
+
+    /// Tells of a query that began at `since`.
+    pub(super) fn notify(&mut self, (notice, since): (SlowQuery, Nanos)) {
+        for (&session_id, session) in &mut self.sessions {
+            let is_sender = session_id == notice.session_id;
+            if is_sender || session.asked_at >= since - INTEREST {
+                let query_id = if is_sender { notice.query_id } else { 0 };
+                encode_into(&SlowQuery { session_id, query_id, ..notice }, &mut self.buffer);
+                session.send(&self.buffer);
+                self.busy.extend((!session.backlog.is_empty()).then_some(session_id));
+            }
         }
     }
 
@@ -190,6 +213,7 @@ impl QuerySessions {
             key: key.cloned(),
             phase,
             deadline: now.mono + OPENING_TIMEOUT,
+            asked_at: Nanos(i64::MIN),
             publication: Resource::Requested(pending),
             backlog: VecDeque::new(),
             backlog_bytes: 0,

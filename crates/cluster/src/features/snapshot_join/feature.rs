@@ -255,7 +255,8 @@ impl Feature for Join {
         let is_started = member.core.status().module_state() != ModuleState::Init;
         self.receive_from_services(member, now);
         self.advance_later(member, now);
-        if member.facts.is_load_hopeless && self.fetch.is_none() && self.later.is_none() {
+        let wants_restart = member.facts.is_load_hopeless || member.services.wants_reload;
+        if wants_restart && self.fetch.is_none() && self.later.is_none() {
             self.progress.phase = JoinPhase::Restarting;
         }
         let may_fetch =

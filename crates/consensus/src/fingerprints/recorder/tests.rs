@@ -175,9 +175,9 @@ fn only_a_new_typed_cluster_begins_with_the_newest_format_unheard() {
 
 #[test]
 fn a_new_cluster_begins_with_no_format_that_a_member_lacks() {
-    for newest_format in [4, 5] {
+    for newest_format in [4, 5, 6] {
         let own =
-            StateVote { format: 0, newest_format: 5, is_new: true, ..vote(0, A, Position(0), 0) };
+            StateVote { format: 0, newest_format: 6, is_new: true, ..vote(0, A, Position(0), 0) };
         let mut leader = Leader::with(StateVote { is_new: false, ..own });
         leader.recorder.on_vote(own, leader.now);
         leader.recorder.on_vote(StateVote { member_id: 1, newest_format, ..own }, leader.now);
@@ -189,10 +189,11 @@ fn a_new_cluster_begins_with_no_format_that_a_member_lacks() {
 
 #[test]
 fn a_cluster_stays_in_format_4_until_it_is_activated() {
-    let mut leader = Leader::with(StateVote { newest_format: 5, ..vote(0, A, Position(0), 0) });
+    let mut leader = Leader::with(StateVote { newest_format: 6, ..vote(0, A, Position(0), 0) });
     assert!(matches!(leader.drain(Intent::Serve)[..], [Entry::Marker(it)] if it.format == 4));
     leader.recorder.activate();
     assert!(!leader.recorder.has_running_time());
-    assert!(matches!(leader.drain(Intent::Serve)[..], [Entry::Marker(it)] if it.format == 5));
+    let entries = leader.drain(Intent::Serve);
+    assert!(matches!(entries[..], [Entry::Format, Entry::Marker(it)] if it.format == 6));
     assert!(leader.recorder.has_running_time());
 }

@@ -2,7 +2,7 @@
 //! single follower, transfers of leadership, formats, and joins from a snapshot.
 
 use cluster::clocks::ClockFault;
-use wire::cluster::rules::{FINGERPRINTS_FORMAT, FORMAT};
+use wire::cluster::rules::{FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT};
 use wire::cluster::snapshot_join::JoinPhase;
 
 use super::{Change, Level};
@@ -78,7 +78,10 @@ impl FormatReporter {
             true if format < FINGERPRINTS_FORMAT.into() => {
                 (Level::Warning, ": releases are not checked until `coracle activate`")
             }
-            true => (Level::Warning, ": keys age during an outage until `coracle activate`"),
+            true if format < RUNNING_TIME_FORMAT.into() => {
+                (Level::Warning, ": keys age during an outage until `coracle activate`")
+            }
+            true => (Level::Warning, ": a typed service ends at a panic until `coracle activate`"),
             false => (Level::Info, ""),
         };
         changes.push((level, "FORMAT", format!("format {format} is in force{remedy}")));

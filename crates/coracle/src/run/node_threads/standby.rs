@@ -14,6 +14,7 @@ use super::{Node, NodePart, NodeStartError};
 use crate::options::node_configuration::run_options::RunOptions;
 use crate::options::own_name::with_reachable_names;
 use crate::run::relief_thread::ReliefThread;
+use crate::run::service_thread::{LastWords, ServiceThread};
 
 /// During a pause of the whole process, the clock of the agents advances by at most this time, even
 /// if the pause is longer.
@@ -35,17 +36,19 @@ impl Node {
         let strategy = run.cluster_idle.unwrap_or_else(|| config.idle.strategy(true));
         let (ports, now) =
             (with_reachable_names(&os::ports(None)?, &config, source.0), os::clock::now());
+        let last_words = LastWords(config.services.first().map(|it| it.directory.clone()));
         let standby =
             node::standby::launch(config, source, services, Box::new(report), &ports, now);
         let standby = standby.map_err(io::Error::other)?;
         let (clock, network) = (Arc::new(ActiveClock::new(CLOCK_STEP_MAX, now)), ports.network);
         let relief = ReliefThread::spawn(
-            standby.relief(),
+            (standby.relief(), last_words),
             Arc::clone(&clock),
             strategy,
             Arc::clone(&network),
         )?;
-        let agent = Box::new(ActiveClockAgent::new(Box::new(standby), clock));
+        let agent = Box::new(ServiceThread(Box::new(standby)));
+        let agent = Box::new(ActiveClockAgent::new(agent, clock));
         let threads = vec![(NodePart::Cluster, AgentThread::spawn(agent, strategy, network)?)];
         Ok(Self {
             directory,

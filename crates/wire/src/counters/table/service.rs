@@ -24,6 +24,10 @@ crate::counters! {
     OUTBOX_FILL = 945, "Service outbox fill in percent" => "service_outbox_fill_percent";
     /// Commands that Coracle has refused in place of the service.
     REFUSALS = 876, "Service refused command count" => "service_refused_commands_total";
+    /// Commands and timers of a typed service that have panicked here, and were undone.
+    FAILED_HANDLERS = 946, "Service failed handler count" => "service_failed_handlers_total";
+    /// Timers that have failed, and wait to be set again.
+    FAILED_TIMERS = 947, "Service failed timers" => "service_failed_timers";
     /// Memory of the answers that a service keeps for keys.
     KEY_BYTES = 877, "Service bytes kept for keys" => "service_key_bytes";
     /// The number of the last event that the service has emitted.

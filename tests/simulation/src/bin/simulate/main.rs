@@ -74,6 +74,9 @@ struct ClusterTest {
     /// Leave out the faults and user events before the lasting faults.
     #[arg(long)]
     only_lasting: bool,
+    /// Leave out the lasting faults, and end the others after this many seconds.
+    #[arg(long, value_name = "SECONDS", conflicts_with = "only_lasting")]
+    short: Option<u16>,
     /// Let a follower take frequent snapshots, and all members purge after each.
     #[arg(long)]
     purges: bool,
@@ -213,6 +216,7 @@ impl ClusterTest {
         scenario.only_invariant.clone_from(&self.only);
         let scenario = if self.purges { scenario.with_purges() } else { scenario };
         let scenario = if self.feeds { scenario.with_feed() } else { scenario };
+        let scenario = self.short.iter().fold(scenario, |it, time| it.shortened(*time, &self.with));
         if self.only_lasting { scenario.with_only_lasting_faults() } else { scenario }
     }
 
@@ -227,6 +231,7 @@ impl ClusterTest {
         let file = self.scenario.as_ref().map(|it| format!(" --scenario {}", it.path));
         let options =
             file.unwrap_or_default() + &inject + &only + &with + only_lasting + purges + feeds;
+        let options = options + &self.short.map(|it| format!(" --short {it}")).unwrap_or_default();
         Sweep { only_invariant: self.only.clone(), ..self.seeds.sweep("cluster", &options) }
     }
 }

@@ -13,7 +13,7 @@ use typed::Typed;
 use wire::cluster::rules::Signal;
 
 use super::customer::is_customer;
-use super::rules::{Answer, CHARGED, Dropping, Extended, Failing, First, Mark, Renamed, Shop};
+use super::rules::{Answer, Dropping, Extended, Failing, First, Mark, PROGRAM, Renamed, Shop};
 use crate::cluster::feed::FILE_LENGTH;
 use crate::cluster::oracle::Oracle;
 use crate::lock;
@@ -32,11 +32,15 @@ pub(in crate::cluster) enum Layout {
 /// A release of the shop.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::cluster) struct Program {
-    /// No two programs of a run have the same.
+    /// No two programs of a run have the same, except for one that panics on one member alone.
     pub(in crate::cluster) build: u64,
     pub(in crate::cluster) layout: Layout,
     /// The ids of the commands for which it charges a fee.
     pub(in crate::cluster) charged: BTreeSet<u64>,
+    /// The id of a sound command at which it panics.
+    pub(in crate::cluster) panics_at: Option<u64>,
+    /// Whether it lacks the bug that some commands and timers meet.
+    pub(in crate::cluster) is_repaired: bool,
 }
 
 /// Passes everything on to a typed service, except for the messages of other clients than the
@@ -129,7 +133,7 @@ impl ClusteredService for ShopService {
         message: &[u8],
     ) {
         if session.is_some_and(|session| is_customer(cluster, session)) {
-            CHARGED.with_borrow_mut(|charged| charged.clone_from(&self.program.charged));
+            PROGRAM.set(self.program.clone());
             self.typed.on_session_message(cluster, session, message);
             self.report();
         }
@@ -163,6 +167,7 @@ impl ClusteredService for ShopService {
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
         let is_switch = matches!(Signal::of(timer.0), Some(Signal::Switch(_)));
         let before = is_switch.then(|| self.mark());
+        PROGRAM.set(self.program.clone());
         self.typed.on_timer(cluster, timer);
         if let Some(before) = before {
             let after = self.mark();

@@ -29,6 +29,8 @@ use crate::lock;
 const STATE_DIFFERS: &str = "is not what the cluster has acknowledged";
 /// A part of the message with which a node ends whose types do not fit a snapshot.
 const SNAPSHOT_UNFIT: &str = "cannot restore";
+/// A part of the message with which a node ends that has executed what the log calls failed.
+const OVERRULED: &str = "has succeeded in this program";
 /// Longest time in milliseconds until a node starts with the program that it has got.
 const DOWN_TIME_MAX_MS: u64 = 400;
 /// The operator acts when the cluster has waited this long for a confirmation.
@@ -49,9 +51,12 @@ pub(in crate::cluster) struct Releases {
 enum Change {
     /// Only in its build.
     Build,
+    /// It no longer panics.
+    Repair,
     /// In the fee for a command that was executed before.
     PastRule,
-    /// In the fee for the command with this id, which the customer has yet to send.
+    /// In the fee for the command with this id, which the customer has yet to send. Or the new
+    /// program panics there.
     FutureRule(u64),
     Layout(Layout),
 }
@@ -97,6 +102,10 @@ struct Release {
     rng: Rng,
 }
 
+const fn is_for_one_node(kind: FaultKind) -> bool {
+    matches!(kind, FaultKind::CarelessMember | FaultKind::LonePanic)
+}
+
 impl Side {
     const fn other(self) -> Self {
         match self {
@@ -115,6 +124,7 @@ impl Release {
     fn outcome(&self, rules: u32) -> Option<Side> {
         match self.change {
             Change::Build => Some(self.target),
+            Change::Repair => Some(Side::New),
             Change::Layout(Layout::Extended) => (rules > 1).then_some(Side::New),
             Change::Layout(_) => Some(Side::Earlier),
             Change::PastRule | Change::FutureRule(_) => self.right,
@@ -123,7 +133,8 @@ impl Release {
 
     /// Notes that an answer, or the end of a node, shows this program to be the right one.
     fn decide(&mut self, side: Side) -> Result<(), &'static str> {
-        let is_open = matches!(self.change, Change::FutureRule(_)) && self.dispute_at.is_none();
+        let is_open = matches!(self.change, Change::FutureRule(_)) && self.dispute_at.is_none()
+            || (self.change, side) == (Change::Repair, Side::New);
         match self.right {
             Some(right) if right == side => return Ok(()),
             Some(_) => return Err("the other program has decided before"),
@@ -168,7 +179,8 @@ impl SimulationRun {
         };
         let mut rng = self.scenario.rng(event);
         let is_at_once = event.kind == FaultKind::CarelessRestart
-            || event.kind == FaultKind::NewBuild && rng.chance(0.5);
+            || matches!(event.kind, FaultKind::NewBuild | FaultKind::RepairedBuild)
+                && rng.chance(0.5);
         if is_at_once {
             self.await_shop_answer()?;
         }
@@ -176,7 +188,7 @@ impl SimulationRun {
             return Ok(());
         };
         let (now, queue) = (self.world.elapsed(), self.draw_nodes(event.kind, &mut rng));
-        let is_for_leader = event.kind == FaultKind::CarelessMember && rng.chance(0.6);
+        let is_for_leader = is_for_one_node(event.kind) && rng.chance(0.6);
         let is_early = rng.chance(0.3);
         let dispute_at =
             if is_early { now + draw_duration(&mut rng, 0, 1_000) } else { Nanos::MAX };
@@ -204,7 +216,7 @@ impl SimulationRun {
         self.count_fault(event.kind);
         lock(&self.oracle).sales().is_watched = true;
         lock(&self.oracle).service_faults.had_other_state |=
-            is_wrong || release.dispute_at.is_some();
+            is_wrong || release.dispute_at.is_some() || change == Change::Repair;
         if is_at_once {
             self.install_at_once(&mut release);
         }
@@ -232,10 +244,23 @@ impl SimulationRun {
         let is_first_layout = earlier.layout == Layout::First;
         let (change, command) = match (kind, rng.below(8)) {
             (FaultKind::NewBuild, _) => (Change::Build, None),
+            (FaultKind::RepairedBuild, _) => {
+                new.is_repaired = true;
+                (Change::Repair, None)
+            }
+            // A single member is a quorum, whose panic would not be a lone one.
+            (FaultKind::LonePanic, _) if self.plan.listed_member_count() < 3 => return None,
             (FaultKind::Migration, _) if !is_first_layout => return None,
             (FaultKind::Migration, _) => {
                 let layouts = [Layout::Extended, Layout::Dropping, Layout::Failing];
                 (Change::Layout(layouts[draw_index(rng, layouts.len())]), None)
+            }
+            (FaultKind::LonePanic, _) | (_, 7) => {
+                let id = sales.new_id();
+                sales.poisoned.insert(id);
+                new.panics_at = Some(id);
+                new.build = if kind == FaultKind::LonePanic { earlier.build } else { new.build };
+                (Change::FutureRule(id), None)
             }
             (_, 0) if is_first_layout => (Change::Layout(Layout::Renamed), None),
             (_, 0..2) => (Change::PastRule, Some(sales.draw_executed(rng))),
@@ -262,7 +287,7 @@ impl SimulationRun {
     fn draw_nodes(&self, kind: FaultKind, rng: &mut Rng) -> VecDeque<usize> {
         let mut nodes: Vec<_> = (0..self.node_count()).collect();
         rng.shuffle(&mut nodes);
-        if kind == FaultKind::CarelessMember {
+        if is_for_one_node(kind) {
             nodes.truncate(1);
         } else if kind == FaultKind::CarelessMajority {
             // Mostly the leader keeps the earlier program, so that the others outvote it.
@@ -347,8 +372,8 @@ impl SimulationRun {
         if release.dispute_at.take_if(|at| now >= release.deadline.min(*at)).is_some() {
             oracle.sales().insist_on(id);
         }
-        let Some(has_fee) = oracle.sales().has_fee(id) else { return };
-        let side = if has_fee { Side::New } else { Side::Earlier };
+        let Some(is_changed) = oracle.sales().is_changed(id) else { return };
+        let side = if is_changed { Side::New } else { Side::Earlier };
         if let Err(reason) = release.decide(side) {
             oracle.fail(format!("I-51: the customer sees the program {side:?}, but {reason}"));
         }
@@ -412,7 +437,10 @@ impl SimulationRun {
     fn end_waiting(&mut self, release: &mut Release) {
         let is_complete =
             self.nodes_with(release.program(release.target)).len() == self.node_count();
-        let is_sound = matches!(release.change, Change::Build | Change::Layout(Layout::Extended));
+        let is_sound = matches!(
+            release.change,
+            Change::Build | Change::Repair | Change::Layout(Layout::Extended)
+        );
         let is_settling = matches!(release.stage, Stage::Settling(_));
         let goes_back = release.change == Change::Build && !is_settling && release.rng.chance(0.5);
         match release.outcome(1) {
@@ -441,6 +469,9 @@ impl SimulationRun {
     ) -> Result<bool, Failure> {
         if cause.contains(MIGRATION_PANIC) {
             return Err(self.failure(format!("I-53: a switch ends node {node}: {cause}")));
+        }
+        if cause.contains(OVERRULED) {
+            return Err(self.failure(format!("I-51: node {node} does not follow the log: {cause}")));
         }
         let mut oracle = lock(&self.oracle);
         let program = oracle.sales.as_ref().map(|sales| sales.programs[node].clone());

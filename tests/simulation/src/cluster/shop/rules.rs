@@ -2,7 +2,6 @@
 //! address, and in the commands for which they charge a fee.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -11,6 +10,8 @@ use derive::{Data, State};
 use serde::{Deserialize, Serialize};
 use typed::{Context, Events, OnTimer, Options, Previous, QueryContext, Service, Table, Timers};
 
+use super::program::Program;
+
 /// Customers order the seats from 1 to this one. Seat 0 is always taken, so no table is empty.
 pub(super) const SEATS: u8 = 24;
 
@@ -18,10 +19,16 @@ pub(super) const SEATS: u8 = 24;
 pub(super) const MIGRATION_PANIC: &str = "a panic in a migration";
 
 thread_local! {
-    /// The ids of the commands for which the program that runs at present charges a fee. This
-    /// stands for an edit of the source text: a typed service is made by `Default`, and one
-    /// executable has all programs of a run.
-    pub(super) static CHARGED: RefCell<BTreeSet<u64>> = const { RefCell::new(BTreeSet::new()) };
+    /// The program that runs at present. This stands for an edit of the source text: a typed
+    /// service is made by `Default`, and one executable has all programs of a run.
+    pub(super) static PROGRAM: RefCell<Program> = RefCell::default();
+}
+
+/// Not `panic!`, whose messages would fill the output of a run over many seeds.
+fn panic_if(is_due: impl FnOnce(&Program) -> bool) {
+    if PROGRAM.with_borrow(is_due) {
+        std::panic::resume_unwind(Box::new("a panic in a handler"));
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
@@ -30,6 +37,18 @@ pub(super) struct Command {
     pub(super) id: u64,
     pub(super) seat: u8,
     pub(super) action: Action,
+    pub(super) ending: Ending,
+}
+
+/// What a command does after all its changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) enum Ending {
+    Answer,
+    Undo,
+    /// Panics, unless the program is repaired.
+    Panic,
+    /// Sets a timer that does so.
+    Remind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
@@ -72,6 +91,7 @@ pub(super) struct Receipt {
 pub(super) enum Answer {
     Executed(Receipt),
     State(Mark),
+    Undone,
 }
 
 #[derive(Serialize, Deserialize, Data)]
@@ -249,6 +269,9 @@ impl Address for Failing {
 pub(super) struct Shop<A: Address> {
     orders: Table<u8, Order<A>>,
     holds: Timers<u8>,
+    reminders: Timers<u64>,
+    /// Grows and shrinks, so that a checkpoint serves one handler or several.
+    recent: Vec<u64>,
     fees: u64,
     steps: u64,
     /// The digest before the last step, mixed with that step.
@@ -258,13 +281,15 @@ pub(super) struct Shop<A: Address> {
 impl<A: Address> Default for Shop<A> {
     fn default() -> Self {
         let orders = Table::from_iter([(0, Order::new(1))]);
-        Self { orders, holds: Timers::default(), fees: 0, steps: 0, history: 0 }
+        let (holds, reminders, recent) = Default::default();
+        Self { orders, holds, reminders, recent, fees: 0, steps: 0, history: 0 }
     }
 }
 
 impl<A: Address> Shop<A> {
     fn mark(&self) -> Mark {
         let hasher = StateHasher::new().hash(self.history).hash(self.fees);
+        let hasher = self.recent.iter().fold(hasher, |hasher, it| hasher.hash(*it));
         let hasher = (self.orders.iter())
             .fold(hasher, |hasher, (&seat, order)| order.add_to(hasher.word(seat.into())));
         let holds = self.orders.values().filter(|order| order.held_until.is_some()).count();
@@ -277,10 +302,11 @@ impl<A: Address> Shop<A> {
         before: Mark,
         command: Option<u64>,
     ) -> Receipt {
-        let has_fee = command.is_some_and(|id| CHARGED.with_borrow(|it| it.contains(&id)));
+        let has_fee = command.is_some_and(|id| PROGRAM.with_borrow(|it| it.charged.contains(&id)));
         self.fees += u64::from(has_fee);
         self.steps += 1;
         self.history = StateHasher::new().hash(before.digest).hash(command.unwrap_or(0)).finish();
+        self.recent.resize(self.steps as usize % 80, self.history);
         let receipt = Receipt { command, has_fee, before, after: self.mark() };
         context.emit(&receipt).expect("a receipt is short, and has only integers");
         receipt
@@ -300,7 +326,8 @@ impl<A: Address> Service for Shop<A> {
     const RULES: u32 = A::RULES;
 
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Answer {
-        let (Command { id, seat, action }, before, time) = (command, self.mark(), context.time());
+        let Command { id, seat, action, ending } = command;
+        let (before, time) = (self.mark(), context.time());
         let is_fragile =
             self.orders.get(&seat).is_some_and(|it| matches!(it.note, Note::Remark(_)));
         match action {
@@ -322,7 +349,15 @@ impl<A: Address> Service for Shop<A> {
                 self.orders.remove(&seat);
             }
         }
-        Answer::Executed(self.step(context, before, Some(id)))
+        let receipt = self.step(context, before, Some(id));
+        panic_if(|it| it.panics_at == Some(id) || ending == Ending::Panic && !it.is_repaired);
+        if ending == Ending::Undo {
+            context.undo();
+            return Answer::Undone;
+        } else if ending == Ending::Remind {
+            self.reminders.set(id, time + i64::from(seat));
+        }
+        Answer::Executed(receipt)
     }
 
     fn query(&self, _: &QueryContext<'_>, (): ()) -> Answer {
@@ -344,6 +379,18 @@ impl<A: Address> OnTimer<u8> for Shop<A> {
         let before = self.mark();
         self.orders.remove(&seat);
         self.step(context, before, None);
+    }
+}
+
+/// Changes much, and leaves nothing of it.
+impl<A: Address> OnTimer<u64> for Shop<A> {
+    fn on_timer(&mut self, context: &mut Context<'_, Self>, _: u64) {
+        let before = self.mark();
+        self.orders.retain(|seat, _| seat % 2 == 0);
+        self.holds = Timers::default();
+        self.step(context, before, None);
+        panic_if(|it| !it.is_repaired);
+        context.undo();
     }
 }
 

@@ -4,14 +4,14 @@
 //! if the shop ever continues from another state than one that was seen, the customer gets two
 //! states for one step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_client::{FeedError, FeedPlace};
 use runtime::random::Rng;
-use typed::{Codec, decode, encode_request};
+use typed::{Codec, Refusal, decode, encode_request};
 
 use super::program::Program;
-use super::rules::{Action, Answer, Command, Mark, Receipt, SEATS};
+use super::rules::{Action, Answer, Command, Ending, Mark, Receipt, SEATS};
 use crate::cluster::oracle::{Oracle, Phase};
 use crate::cluster::plan::draw_index;
 
@@ -28,6 +28,9 @@ pub(in crate::cluster) struct Sales {
     marks: BTreeMap<u64, (Mark, &'static str)>,
     /// By the id of a command.
     receipts: BTreeMap<u64, Receipt>,
+    /// The commands at which a program panics, and those that were answered as failed or undone.
+    pub(in crate::cluster) poisoned: BTreeSet<u64>,
+    void: BTreeSet<u64>,
     /// The id of the last command that was made. The first is 1.
     last_id: u64,
     /// The highest id of an answered command.
@@ -54,6 +57,8 @@ impl Sales {
             states: vec![Default::default(); nodes],
             marks: BTreeMap::new(),
             receipts: BTreeMap::new(),
+            poisoned: BTreeSet::new(),
+            void: BTreeSet::new(),
             last_id: 0,
             last_answered: 0,
             keyed: Vec::new(),
@@ -75,18 +80,19 @@ impl Sales {
     /// Lets the customer order a row that no snapshot can restore. A timer removes it.
     pub(in crate::cluster) fn order_fragile_row(&mut self) {
         let action = Action::OrderFragile { hold_ms: FRAGILE_HOLD_MS };
-        let command = Command { id: self.new_id(), seat: SEATS, action };
+        let command = Command { id: self.new_id(), seat: SEATS, action, ending: Ending::Answer };
         self.urgent.push((command, false));
     }
 
     /// Lets the customer send the command with this id until it sees the receipt.
     pub(in crate::cluster) fn insist_on(&mut self, id: u64) {
-        self.urgent.push((Command { id, seat: 1, action: Action::Pay }, false));
+        self.urgent
+            .push((Command { id, seat: 1, action: Action::Pay, ending: Ending::Answer }, false));
     }
 
-    /// Whether the customer was charged for a command; `None` until it has seen the receipt.
-    pub(in crate::cluster) fn has_fee(&self, id: u64) -> Option<bool> {
-        self.receipts.get(&id).map(|receipt| receipt.has_fee)
+    /// Whether a command was charged or has failed; `None` until the customer has seen its result.
+    pub(in crate::cluster) fn is_changed(&self, id: u64) -> Option<bool> {
+        self.receipts.get(&id).map(|it| it.has_fee).or_else(|| self.void.get(&id).map(|_| true))
     }
 
     /// The highest id of an answered command; 0 before the first answer.
@@ -125,8 +131,11 @@ impl Sales {
         let (hold_ms, details) = (rng.below(2_000) as u16, rng.next_i32().cast_unsigned());
         let order = Action::Order { hold_ms, details };
         let action = [order, order, Action::Pay, Action::Cancel][draw_index(rng, 4)];
+        let endings = [Ending::Undo, Ending::Panic, Ending::Panic, Ending::Remind];
+        let ending = endings.get(draw_index(rng, 30)).copied().unwrap_or(Ending::Answer);
         let command =
-            Command { id: self.new_id(), seat: 1 + rng.below(SEATS.into()) as u8, action };
+            Command { id: self.new_id(), seat: 1 + rng.below(SEATS.into()) as u8, action, ending };
+        self.poisoned.extend((ending == Ending::Panic).then_some(command.id));
         let has_key = rng.chance(0.3);
         let request = (command.id, encode(&command, has_key));
         self.keyed.extend(has_key.then(|| request.clone()));
@@ -150,9 +159,22 @@ impl Sales {
         self.urgent.retain(|(command, _)| command.id != id);
         let known = *self.receipts.entry(id).or_insert(receipt);
         if known == receipt {
-            return Ok(());
+            return self.check_void(id);
         }
         Err(format!("I-50: {source} has {receipt:x?}, but the customer has seen {known:x?}"))
+    }
+
+    fn see_void(&mut self, id: u64) -> Result<(), String> {
+        self.urgent.retain(|(command, _)| command.id != id);
+        self.void.insert(id);
+        self.check_void(id)
+    }
+
+    fn check_void(&self, id: u64) -> Result<(), String> {
+        match self.void.contains(&id) && self.receipts.contains_key(&id) {
+            true => Err(format!("I-50: command {id} was answered as void, but has a receipt")),
+            false => Ok(()),
+        }
     }
 
     /// Returns the number of events.
@@ -236,7 +258,13 @@ impl Oracle {
     /// `id` is that of the command which waits for this answer.
     pub(super) fn on_shop_command_answered(&mut self, id: Option<u64>, answer: &[u8]) {
         self.totals.shop_answers += 1;
+        let is_failed = Refusal::of_answer(answer) == Some(Refusal::Failed);
+        self.totals.failed_commands += u64::from(is_failed);
         let result = match (id, decode(answer)) {
+            (Some(id), Ok(Answer::Undone)) => self.sales().see_void(id),
+            (Some(id), _) if is_failed && self.sales().poisoned.contains(&id) => {
+                self.sales().see_void(id)
+            }
             (Some(id), Ok(Answer::Executed(receipt))) if receipt.command == Some(id) => {
                 self.add_to_hash(receipt.after.digest);
                 let sales = self.sales();

@@ -1,0 +1,80 @@
+//! Lets a typed service take back what a handler has done to its [`Outbox`].
+
+use super::Outbox;
+use super::queue::{Queue, QueueEnd};
+use crate::cluster::Cluster;
+use crate::service::ClusterSessionId;
+
+/// How to take back one change.
+#[derive(Clone, Debug)]
+pub(super) enum Undo {
+    Truncate(i64, QueueEnd),
+    Replace(i64, Option<Box<Queue>>),
+    LastRemoved(i64),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Transaction {
+    is_open: bool,
+    undo: Vec<Undo>,
+    /// The messages that wait for the commit, each with its length in `bytes`.
+    messages: Vec<(ClusterSessionId, usize)>,
+    bytes: Vec<u8>,
+}
+
+impl Transaction {
+    pub(super) fn note(&mut self, undo: impl FnOnce() -> Undo) {
+        self.undo.extend(self.is_open.then(undo));
+    }
+
+    pub(super) fn send(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        to: ClusterSessionId,
+        parts: &[&[u8]],
+    ) {
+        if !self.is_open {
+            let _ = cluster.send_parts(to, parts);
+            return;
+        }
+        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+        self.messages.push((to, parts.iter().map(|part| part.len()).sum()));
+    }
+}
+
+#[doc(hidden)]
+impl Outbox {
+    /// Until [`Self::commit`] or [`Self::undo`], nothing is sent.
+    #[inline]
+    pub const fn begin(&mut self) {
+        self.transaction.is_open = true;
+    }
+
+    #[inline]
+    pub fn commit(&mut self, cluster: &mut Cluster<'_>) {
+        self.show_fill(cluster, false);
+        let Transaction { is_open, undo, messages, bytes } = &mut self.transaction;
+        *is_open = false;
+        if undo.is_empty() {
+            return;
+        }
+        let mut rest = &bytes[..];
+        for (session, length) in messages.drain(..) {
+            let _ = cluster.send(session, rest.split_off(..length).unwrap_or_default());
+        }
+        bytes.clear();
+        undo.clear();
+    }
+
+    pub fn undo(&mut self) {
+        for undo in std::mem::take(&mut self.transaction).undo.into_iter().rev() {
+            self.is_fill_outdated = true;
+            match undo {
+                Undo::Truncate(id, end) => _ = self.queues.get_mut(&id).map(|it| it.truncate(end)),
+                Undo::Replace(id, Some(queue)) => _ = self.queues.insert(id, *queue),
+                Undo::Replace(id, None) => _ = self.queues.remove(&id),
+                Undo::LastRemoved(number) => self.last_removed_number = number,
+            }
+        }
+    }
+}

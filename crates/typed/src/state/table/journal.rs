@@ -1,0 +1,143 @@
+//! [`Journal`]: the rows that a table had at its checkpoint, as far as they have changed since.
+//!
+//! A handler can also drop, move or consume a whole table. So each field of the state has a *home*
+//! outside the state, to which its table goes in place of being freed.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use super::{Hashes, Table};
+use crate::Data;
+use crate::state::Saved;
+use crate::state::hash::heap_length;
+
+/// Rows with this many bytes on the heap are worth a search for repeated keys.
+const COMPACTION_LENGTH_MIN: usize = 16 << 20;
+/// The room that a journal keeps after a large command, in rows.
+const KEPT_CAPACITY: usize = 1 << 16;
+
+type Home<K, V> = Mutex<Option<Table<K, V>>>;
+type CopyRows<K, V> = fn(&BTreeMap<K, V>) -> Option<BTreeMap<K, V>>;
+
+pub(super) struct Journal<K, V> {
+    /// The value of a key before each change.
+    rows: Vec<(K, Option<V>)>,
+    /// How many more bytes may be noted until the next compaction.
+    room: usize,
+    sum: Hashes,
+    is_complete: bool,
+    home: Weak<Home<K, V>>,
+    /// For code that has no bounds on `K` and `V`.
+    copy_rows: CopyRows<K, V>,
+}
+
+impl<K: Data + Ord, V: Data> Journal<K, V> {
+    /// Precedes each change of a row.
+    #[inline]
+    pub(super) fn note(this: &mut Option<Box<Self>>, key: &K, value: Option<&V>) {
+        let Some(this) = this else { return };
+        if this.room == 0 {
+            this.compact();
+        }
+        this.room = this.room.saturating_sub(value.map_or(0, heap_length));
+        let copy = value.map_or(Some(None), |it| V::copy_of_value(it).map(Some));
+        match K::copy_of_value(key).zip(copy) {
+            Some(row) => this.rows.push(row),
+            None => this.is_complete = false,
+        }
+    }
+
+    /// Forgets the last note, if its row still has that value.
+    pub(super) fn forget_if_same(&mut self, value: &V) {
+        self.rows.pop_if(|(_, old)| old.as_ref().is_some_and(|it| V::is_same_value(it, value)));
+    }
+
+    /// Keeps the oldest value of each key, so that many changes of a long row need little memory.
+    #[cold]
+    fn compact(&mut self) {
+        self.rows.sort_by(|one, other| one.0.cmp(&other.0));
+        self.rows.dedup_by(|later, earlier| later.0.cmp(&earlier.0).is_eq());
+        let length: usize = self.rows.iter().map(|(_, value)| heap_length(value)).sum();
+        self.room = length.max(COMPACTION_LENGTH_MIN);
+    }
+}
+
+impl<K: Data + Ord, V: Data> Table<K, V> {
+    #[inline]
+    pub(super) fn begin_journal(&mut self, saved: &mut Saved) {
+        let is_own = self.belongs_to(saved);
+        let Some(journal) = self.journal.as_mut().filter(|_| is_own) else {
+            return self.add_journal(saved);
+        };
+        journal.rows.clear();
+        journal.rows.shrink_to(KEPT_CAPACITY);
+        (journal.room, journal.sum, journal.is_complete) = (COMPACTION_LENGTH_MIN, self.sum, true);
+    }
+
+    #[cold]
+    fn add_journal(&mut self, saved: &mut Saved) {
+        let home = Arc::<Home<K, V>>::default();
+        self.journal = Some(Box::new(Journal {
+            rows: Vec::new(),
+            room: COMPACTION_LENGTH_MIN,
+            sum: self.sum,
+            is_complete: true,
+            home: Arc::downgrade(&home),
+            copy_rows: Data::copy_of_value,
+        }));
+        *saved = Some(Box::new(home));
+    }
+
+    /// Whether this is the table that the field had at its checkpoint.
+    #[inline]
+    pub(in crate::state) fn belongs_to(&self, saved: &Saved) -> bool {
+        let both = self.journal.as_ref().zip(Self::home(saved));
+        both.is_some_and(|(journal, home)| journal.home.as_ptr() == Arc::as_ptr(home))
+    }
+
+    #[inline]
+    fn home(saved: &Saved) -> Option<&Arc<Home<K, V>>> {
+        saved.as_ref()?.downcast_ref()
+    }
+
+    /// Returns to the checkpoint. `on_row` gets each changed key, with its new and its old value.
+    pub(in crate::state) fn undo(
+        &mut self,
+        saved: &Saved,
+        mut on_row: impl FnMut(&K, Option<&V>, Option<&V>),
+    ) -> bool {
+        let take = |it: &Arc<Home<K, V>>| it.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(table) = Self::home(saved).and_then(take) {
+            *self = table;
+        }
+        let Some(journal) = &mut self.journal else { return false };
+        for (key, old) in journal.rows.drain(..).rev() {
+            on_row(&key, self.rows.get(&key), old.as_ref());
+            match old {
+                Some(value) => self.rows.insert(key, value),
+                None => self.rows.remove(&key),
+            };
+        }
+        self.sum = journal.sum;
+        journal.is_complete
+    }
+}
+
+impl<K, V> Table<K, V> {
+    /// A table of the state keeps its rows for its home, and returns copies.
+    pub(super) fn into_rows(mut self) -> BTreeMap<K, V> {
+        let journal = self.journal.as_ref().filter(|it| it.home.strong_count() > 0);
+        journal.and_then(|it| (it.copy_rows)(&self.rows)).unwrap_or_else(|| {
+            self.journal = None;
+            std::mem::take(&mut self.rows)
+        })
+    }
+}
+
+impl<K, V> Drop for Table<K, V> {
+    fn drop(&mut self) {
+        if let Some(home) = self.journal.as_ref().and_then(|it| it.home.upgrade()) {
+            *home.lock().unwrap_or_else(PoisonError::into_inner) = Some(std::mem::take(self));
+        }
+    }
+}
