@@ -72,12 +72,15 @@ impl Shared {
         &self.values[index.expect("the row is of this section")]
     }
 
+    fn on_revocations(&self, keys: &Revocations) {
+        if keys.count() > 0 {
+            self.state().learned.merge(keys);
+            self.has_news.store(true, Relaxed);
+        }
+    }
+
     fn on_event(&self, event: Event) {
         let row = match &event {
-            Event::Revoked(keys) => {
-                self.state().learned.merge(keys);
-                return self.has_news.store(true, Relaxed);
-            }
             Event::Established => rows::HANDSHAKES,
             Event::Refused(refusal) if refusal.is_by_peer => rows::REFUSED_BY_PEERS,
             Event::Refused(refusal) => match refusal.cause {

@@ -5,8 +5,6 @@ use std::net::IpAddr;
 use runtime::identity::Identity;
 use wire::sealed::Cause;
 
-use crate::Revocations;
-
 /// Something to count or to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -14,8 +12,6 @@ pub enum Event {
     Established,
     /// See [`Refusal`].
     Refused(Refusal),
-    /// A member has named revoked keys that the keyring lacks.
-    Revoked(Revocations),
 }
 
 /// A refusal by this driver or by its peer.

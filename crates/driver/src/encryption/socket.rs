@@ -74,6 +74,7 @@ impl SealedSocket {
                 let to = self.peer.is_none().then_some(to);
                 result = self.inner.send(&[Outgoing { to, datagrams: &[datagram] }]).map(drop);
             };
+            self.shared.on_revocations(&self.links.take_revocations());
             let unprotected = self.links.drain(send, |event| self.shared.on_event(event));
             self.shared.value(UNPROTECTED).fetch_add(unprotected.cast_signed(), Relaxed);
         }

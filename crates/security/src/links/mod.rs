@@ -151,6 +151,7 @@ pub struct Links {
 struct Output {
     datagrams: Vec<(SocketAddr, Vec<u8>)>,
     events: Vec<Event>,
+    revoked: Vec<crate::keys::Key>,
     unprotected: u64,
     exchanges: u32,
     answers: u32,
@@ -303,8 +304,8 @@ impl Links {
     #[inline]
     #[must_use]
     pub const fn has_output(&self) -> bool {
-        let Output { datagrams, events, unprotected, .. } = &self.output;
-        !datagrams.is_empty() || !events.is_empty() || *unprotected > 0
+        let Output { datagrams, events, unprotected, revoked, .. } = &self.output;
+        !datagrams.is_empty() || !events.is_empty() || *unprotected > 0 || !revoked.is_empty()
     }
 
     /// Passes on the datagrams to send, and the events. Returns the number of accepted datagrams

@@ -7,9 +7,9 @@ use std::ops::Bound;
 use runtime::identity::Role;
 use wire::sealed::{HEADER_LENGTH, Header, Kind};
 
-use super::{Output, Session};
+use super::{Links, Output, Session};
 use crate::keys::Key;
-use crate::{Event, Keyring, Revocations};
+use crate::{Keyring, Revocations};
 
 const KEYS_PER_DATAGRAM: usize = 32;
 /// How many datagrams leave at once, until the peer was sent the whole list. After that, one does.
@@ -22,6 +22,14 @@ pub(super) struct Told {
     /// The length of the list at that time, and how many of its keys were not sent since.
     count: usize,
     unsent: usize,
+}
+
+impl Links {
+    /// The revoked keys that members have named and the keyring lacks. Precedes [`Links::drain`].
+    #[doc(hidden)]
+    pub fn take_revocations(&mut self) -> Revocations {
+        Revocations(self.output.revoked.drain(..).collect())
+    }
 }
 
 impl Session {
@@ -56,8 +64,7 @@ impl Session {
         header.cause().into_iter().for_each(|it| output.on_refused(self.address, it));
         if header.kind == Kind::Revoked && self.role() == Some(Role::Member) {
             let named = frame[HEADER_LENGTH..].as_chunks().0.iter().copied();
-            let new = Revocations(named.filter(|it| !keys.revoked.0.contains(it)).collect());
-            output.events.extend((new.count() > 0).then_some(Event::Revoked(new)));
+            output.revoked.extend(named.filter(|it| !keys.revoked.0.contains(it)));
         }
     }
 }

@@ -81,9 +81,9 @@ impl Pair {
     }
 
     fn drain(&mut self, side: usize) {
+        self.learned[side].merge(&self.sides[side].take_revocations());
         let on_event = |event| match event {
             Event::Refused(it) => _ = self.refusals[side].insert((it.cause, it.is_by_peer)),
-            Event::Revoked(keys) => self.learned[side].merge(&keys),
             Event::Established => {}
         };
         self.sides[side].drain(|_, bytes| self.in_flight.push((side, bytes.to_vec())), on_event);
