@@ -94,7 +94,9 @@ impl Pace {
             let time = (single + single + QUEUE_TIME_MAX).0;
             (time.saturating_mul(weight as i64) / latency.0.max(1)) as usize
         };
-        let may_be_sick = latency.0 / weight as i64 >= SICK_TIME.0;
+        // A few slow messages may just share a slow sync, which a single one will show.
+        let may_be_sick =
+            !(2..IDLE_BUDGET).contains(&weight) && latency.0 / weight as i64 >= SICK_TIME.0;
         let if_slow = if may_be_sick { SLOW_BUDGET_MAX } else { fitting(self.alone) };
         let fitting = fitting(self.quickest).max(if_slow.min(SLOW_BUDGET_MAX));
         if fitting < weight {
