@@ -13,7 +13,8 @@ use super::lock;
 pub(super) const UNIT_BYTES: usize = 16 << 10;
 /// Of long bodies, and about as much of answers to queries.
 const SENT_BYTES_MAX: usize = 4 << 20;
-const QUERIES_MIN: usize = 8;
+/// A member drops answers once 8 MiB of them wait for the gateway, also those of other names.
+const QUERIES_MIN: usize = 4;
 const QUERIES_MAX: usize = 1024;
 const QUERY_TIME_MAX: Duration = Duration::from_millis(250);
 
@@ -75,7 +76,7 @@ mod tests {
     fn a_name_may_have_many_light_queries_at_the_cluster_and_few_heavy_ones() {
         let (quota, mut turns) = (Quota::new(1), Vec::new());
         let light = (100, 1, QUERIES_MAX);
-        for (length, ms, count) in [light, (1 << 20, 1, QUERIES_MIN), light, (1, 999, QUERIES_MIN)]
+        for (length, ms, count) in [light, (2 << 20, 1, QUERIES_MIN), light, (1, 999, QUERIES_MIN)]
         {
             for _ in 0..2 * QUERIES_MAX {
                 turns.extend(std::iter::from_fn(|| quota.queries.try_acquire().ok()));
