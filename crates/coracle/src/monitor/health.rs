@@ -265,11 +265,12 @@ fn summarize(
     Some(Summary { state, text: format!("{sound} of {total} members sound{clock}") })
 }
 
+pub(super) const NOT_ADMITTED: &str = "the member waits for the first commit of its leader";
+
 /// A member with a new directory follows its leader a moment before that directory counts.
 fn why_not_admitted(consensus: &ConsensusStatus, member_id: i32) -> Option<String> {
     let own = consensus.progress.as_ref()?.members.iter().find(|it| it.member_id == member_id)?;
-    (own.condition == Condition::Electing)
-        .then(|| "the member waits for the first commit of its leader".to_string())
+    (own.condition == Condition::Electing).then(|| NOT_ADMITTED.to_string())
 }
 
 /// Why a running member that is not stalled is not ready; `None` if it is ready.

@@ -2,6 +2,7 @@
 
 use runtime::event_log::printable;
 
+use super::health::NOT_ADMITTED;
 use super::status::{Phase, Status};
 
 /// The assignments for [`os::systemd::notify`].
@@ -20,8 +21,10 @@ pub(super) fn assignments(status: &Status) -> String {
         // the cluster is resumed.
         let knows_leader = consensus.is_some_and(|it| it.leader_member_id.is_some());
         let has_events = status.feeds.iter().all(|it| it.gap_count == 0);
-        let is_member_sound =
-            knows_leader && has_events && !status.stalls.iter().any(|stall| stall.is_own);
+        let is_member_sound = state != NOT_ADMITTED
+            && knows_leader
+            && has_events
+            && !status.stalls.iter().any(|stall| stall.is_own);
         // The first copy of a standby may take longer than systemd waits for a start.
         if status.is_ready || is_member_sound || status.backup.is_some() {
             text += "READY=1\n";
@@ -62,5 +65,11 @@ mod tests {
     fn the_text_of_a_problem_cannot_add_an_assignment() {
         let status = Status { problem: Some("a\nREADY=1".to_string()), ..Status::default() };
         assert_eq!(assignments(&status), "STATUS=a\\nREADY=1\n");
+    }
+
+    #[test]
+    fn a_member_whose_directory_does_not_count_yet_is_not_ready() {
+        let (problem, sound) = (Some(NOT_ADMITTED.to_string()), judged(|_, _| {}));
+        assert!(!assignments(&Status { is_ready: false, problem, ..sound }).contains("READY=1"));
     }
 }
