@@ -65,7 +65,7 @@ pub(super) enum Others {
 }
 
 /// The time for which this member has lagged while another one kept up, whatever it waited for.
-/// It shrinks only as fast as time passes, so lags in a row add up, as they do for a client.
+/// It shrinks at most as fast as time passes, so lags in a row add up, as they do for a client.
 ///
 /// If all members lag, it becomes negative: an excuse. After a step that took the others 20 s, this
 /// member has twice as long again.
@@ -80,7 +80,9 @@ impl Deficit {
             _ if lag < usual && self.0 < Nanos(0) => {
                 Nanos(self.0.0.max(-CARRIED_EXCUSE_MAX.0) + span.0 / 2)
             }
-            _ if lag < usual => lag.max(self.0 - span),
+            _ if lag.0 < usual.0 / 8 => lag.max(self.0 - span),
+            // Otherwise the beginning of each slow sync would make up for the end of the last one.
+            _ if lag < usual => lag.max(self.0 - Nanos(span.0 / 4)),
             Others::KeepUp => self.0 + span,
             Others::Lag => {
                 // Unless it was behind before, a member may need two more rounds of what took all
@@ -145,5 +147,17 @@ mod tests {
             })
             .collect();
         assert_eq!([deficits[4], deficits[9], deficits[14]], [-100, -50, 0]);
+    }
+
+    #[test]
+    fn lags_just_below_the_limit_add_up_unless_they_are_far_apart() {
+        let reaches_limit = |pause| {
+            let (mut deficit, round) = (Deficit::default(), (0..100).chain((0..pause).map(|_| 0)));
+            round.cycle().take(10_000).map(|step| Nanos(step * SPAN.0)).any(|lag| {
+                deficit.observe(lag, Nanos(600), Others::KeepUp, SPAN);
+                deficit.0 >= Nanos(1_200)
+            })
+        };
+        assert_eq!([0, 10, 50].map(reaches_limit), [true, true, false]);
     }
 }

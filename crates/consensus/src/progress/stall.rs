@@ -394,8 +394,12 @@ impl Context {
             term == self.leadership.term && self.mono() < at + timeout + timeout
         });
         let reception = row(StallCause::Reception, measures.reception.duration, false);
+        // Syncs in a row add up for a client. At half of the limit, members that are just as slow
+        // have not reported it yet.
+        let disk = row(StallCause::Recording, measures.disk_wait(), true);
+        let is_slow = disk.is_stall || measures.recording.duration().0 >= timeout.0 / 4 * 3;
         [
-            row(StallCause::Recording, measures.disk_wait(), measures.deficit.0 >= timeout),
+            Waiting { is_overdue: is_slow && measures.deficit.0 >= timeout, ..disk },
             self.waiting_for_services(),
             row(StallCause::SharedMemory, measures.memory.duration, is_allowed),
             Waiting {

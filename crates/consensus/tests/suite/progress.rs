@@ -156,6 +156,24 @@ fn lags_in_a_row_add_up_although_the_service_catches_up_between_them() {
 }
 
 #[test]
+fn syncs_in_a_row_add_up_although_each_ends_before_the_limit() {
+    let cause = |pause| {
+        let mut leader = Leader::new();
+        for _ in 0..5 {
+            leader = leader.append(false, true);
+            if let Some((_, cause)) = leader.run(1_000) {
+                return Some(cause);
+            }
+            leader.bench.record_all();
+            leader.own.service_position = Some(Position(leader.bench.published));
+            assert_eq!(leader.run(pause), None);
+        }
+        None
+    };
+    assert_eq!([50, 1_000].map(cause), [Some(StallCause::Recording), None]);
+}
+
+#[test]
 fn a_leader_stays_if_all_members_are_equally_slow() {
     for (is_recorded, is_acknowledged) in [(false, false), (true, false), (true, true)] {
         let mut leader = Leader::new().append(is_recorded, is_acknowledged);
