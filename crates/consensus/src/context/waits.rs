@@ -13,6 +13,8 @@ use crate::interface::id::LeadershipTermId;
 const FAILURES_MAX: u32 = 5;
 /// Timeouts do not grow beyond this. A longer configured timeout stays as it is.
 const BACKOFF_MAX: Nanos = Nanos::from_secs(10);
+/// Elections allow for votes that take up to this long to become durable.
+const SLOW_SYNC_MAX: Nanos = Nanos::from_secs(15);
 
 /// After this many failed copies of a leader's log, the pause between copies doubles with each
 /// further failure.
@@ -129,7 +131,11 @@ pub(crate) struct Waits {
     /// The pauses between messages from the leader, or from the followers.
     pub(crate) pauses: HeartbeatPauses,
     /// How long the sync of the candidate term took in the last ballot of this member.
-    pub(crate) vote_sync_time: Nanos,
+    vote_sync_time: Nanos,
+    /// What that sync took at least in the last two ballots, if that is more than a heartbeat
+    /// timeout and the election goes on. The other members may be as slow, and are silent while
+    /// they sync, so the waits for them grow by multiples of this.
+    slow_sync: Nanos,
     random: Random,
 }
 
@@ -141,6 +147,7 @@ impl Waits {
             own_failures: 0,
             pauses: HeartbeatPauses::new(timeouts.leader_heartbeat_timeout),
             vote_sync_time: Nanos(0),
+            slow_sync: Nanos(0),
             random: Random::new(seed),
         }
     }
@@ -158,7 +165,8 @@ impl Waits {
             Wait::ForcedElection | Wait::UnanimousVotes => timeouts.election_timeout,
             Wait::Ballot => self.with_backoff(timeouts.election_timeout),
             Wait::Heartbeat => self.with_backoff(self.pauses.heartbeat_timeout()),
-            Wait::Join => doubled(self.pauses.heartbeat_timeout(), self.own_failures),
+            Wait::Join => doubled(self.pauses.heartbeat_timeout(), self.own_failures)
+                .max(times(self.slow_sync, 4)),
             Wait::HeartbeatInterval => timeouts.leader_heartbeat_interval,
             Wait::CatchupRequest => Nanos(self.length(Wait::Join).0 / 2),
             Wait::CanvassingLeader => times(timeouts.leader_heartbeat_interval, 2),
@@ -197,7 +205,14 @@ impl Waits {
     }
 
     fn with_backoff(&self, timeout: Nanos) -> Nanos {
-        doubled(timeout, self.failures)
+        doubled(timeout, self.failures).max(Nanos(self.slow_sync.0 * 3))
+    }
+
+    /// Called when the candidate term of a ballot is durable, which has taken `time`.
+    pub(crate) fn on_vote_synced(&mut self, time: Nanos) {
+        let usual = core::mem::replace(&mut self.vote_sync_time, time).min(time);
+        let is_slow = usual > self.timeouts.leader_heartbeat_timeout;
+        self.slow_sync = if is_slow { usual.min(SLOW_SYNC_MAX) } else { Nanos(0) };
     }
 
     /// Counts the failed elections since this member last completed one. Called after each step of
@@ -216,14 +231,21 @@ impl Waits {
 
     /// Returns to the configured timeouts.
     pub(crate) const fn forget_failures(&mut self) {
-        (self.failures, self.own_failures) = (0, 0);
+        (self.failures, self.own_failures, self.slow_sync) = (0, 0, Nanos(0));
     }
 
     /// Called when a leader has committed an entry of its term. The cluster's election has then
     /// succeeded, even if this member fails to join. The next one may need its vote, and must not
     /// wait for timeouts that have grown in those attempts.
     pub(crate) const fn on_serving_leader(&mut self) {
-        self.failures = 0;
+        (self.failures, self.slow_sync) = (0, Nanos(0));
+    }
+
+    /// Replaces [`Self::nomination_delay`] while syncs are slow. Ranks then change with each sync,
+    /// so that each member would think itself first. `place` is the number of members with lower ids.
+    pub(crate) fn delay_in_turn(&mut self, place: usize) -> Option<Nanos> {
+        let sync @ 1.. = self.slow_sync.0 else { return None };
+        Some(Nanos(2 * sync * place as i64 + self.random.below(sync / 4)))
     }
 
     /// Delay until this member becomes candidate. Two candidates at the same time would split the

@@ -47,7 +47,7 @@ impl BallotTimer {
     fn has_elapsed(&mut self, ctx: &mut Context, span: Nanos) -> bool {
         if self.synced_at.is_none() && ctx.out.is_persisted() {
             self.synced_at = Some(ctx.mono());
-            ctx.waits.vote_sync_time = ctx.mono() - self.began_at;
+            ctx.waits.on_vote_synced(ctx.mono() - self.began_at);
         }
         self.synced_at.is_some_and(|at| at + span <= ctx.mono())
     }
@@ -271,7 +271,7 @@ impl CandidateBallot {
         let is_elected = is_elected(ctx);
         let is_awaited = |id| ctx.is_awaited(id) && !ctx.is_absent_since_start(id);
         if is_elected && ctx.members.is_unanimous_leader(term, is_awaited, quorum) {
-            return leader::win(ctx);
+            return self.win(ctx);
         }
         // After the configured election timeout the votes of a quorum are enough. The ballot itself
         // may last longer than that timeout, because its length doubles with each failed election.
@@ -282,7 +282,7 @@ impl CandidateBallot {
             && is_elected
             && ctx.members.is_quorum_leader(term, ctx.own_log(), quorum)
         {
-            return leader::win(ctx);
+            return self.win(ctx);
         }
         // A ballot also ends after the configured timeout if it cannot be won, or if another
         // candidate missed the request for votes: the request is sent only once per ballot.
@@ -291,6 +291,13 @@ impl CandidateBallot {
             return Election::CandidateBallot(self);
         }
         canvass::enter(ctx)
+    }
+
+    fn win(self, ctx: &mut Context) -> Election {
+        if let Some(synced_at) = self.timer.synced_at {
+            ctx.on_common_sync_time((synced_at - self.timer.began_at).min(ctx.mono() - synced_at));
+        }
+        leader::win(ctx)
     }
 }
 

@@ -260,6 +260,14 @@ impl Context {
         deficit.observe(lag, usual, others, span);
     }
 
+    /// Called when this member wins a ballot in which it and its voters each took `time` to sync.
+    /// While it begins its term they have nothing to write, and would seem faster.
+    pub(crate) fn on_common_sync_time(&mut self, time: Nanos) {
+        if time >= self.wait(Wait::UsualLag) {
+            self.progress.measures.deficit.0 = Nanos(-4 * time.0);
+        }
+    }
+
     /// The lag of the disk or that of the services, as far as other members have the same work.
     fn longest_lag(&self) -> (StallCause, Nanos) {
         let measures = &self.progress.measures;

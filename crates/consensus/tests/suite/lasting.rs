@@ -47,6 +47,13 @@ fn a_leader_transfers_for_kept_out_members_although_another_follower_is_slow() {
 }
 
 #[test]
+fn members_elect_a_leader_although_each_sync_takes_longer_than_a_ballot() {
+    for (seed, sync_ms) in (0..60).zip([700, 1_500, 3_000].into_iter().cycle()) {
+        assert_eq!(Run::new(seed, None).elect_on_slow_disks(sync_ms), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
 fn each_rule_of_progress_is_needed() {
     for (rule, fault, invariant) in [
         (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),

@@ -12,6 +12,7 @@ use runtime::random::Rng;
 use sim::{HostId, LinkFaults, World};
 
 use super::fixture::Fixture;
+use super::node::CoreView;
 use super::oracle::Phase;
 use super::plan::{FaultKind, Port, draw_index};
 use super::processes::Member;
@@ -225,7 +226,7 @@ impl SimulationRun {
         let mut millis = |choices: &[i64]| Nanos::from_millis(pick(rng, choices));
         let details = match kind {
             FaultKind::LongStep | FaultKind::AllSyncsSlow => {
-                self.await_end_of_snapshot()?;
+                self.await_steady_leader()?;
                 self.slow_all_members(kind, millis(&[300, 1_500, 3_000]));
                 return Ok(());
             }
@@ -265,11 +266,12 @@ impl SimulationRun {
     }
 
     /// Otherwise the followers could have finished a snapshot, and only the leader would be slow.
-    fn await_end_of_snapshot(&mut self) -> Result<(), Failure> {
+    /// The bound of the fault has no time for an election either; the test of the core has one.
+    fn await_steady_leader(&mut self) -> Result<(), Failure> {
         let end = self.world.elapsed() + Nanos::from_secs(5);
-        while self.world.elapsed() < end
-            && self.checker.views().iter().any(|it| it.is_leading && it.is_in_snapshot)
-        {
+        let is_busy =
+            |it: &CoreView| !it.is_election_closed() || it.is_leading && it.is_in_snapshot;
+        while self.world.elapsed() < end && self.checker.views().iter().any(is_busy) {
             self.run(Nanos::from_millis(10))?;
         }
         Ok(())

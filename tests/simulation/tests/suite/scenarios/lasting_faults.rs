@@ -101,3 +101,20 @@ fn a_session_does_not_time_out_while_its_messages_wait_for_a_full_log() -> TestR
     assert_eq!(fixture.finish()?.totals.sessions_lost, 0);
     Ok(())
 }
+
+#[test]
+fn members_whose_disks_are_all_slow_elect_a_leader() -> TestResult {
+    let mut fixture =
+        Fixture::with_settings(1, 3, "sync data\nchecksums yes\nsnapshots 0\nrate 2")?;
+    let leader = fixture.leader()?;
+    fixture.await_answers(5)?;
+    for member in fixture.others(&[leader]) {
+        let host = fixture.host(member);
+        fixture.world().slow_syncs(host, Nanos::from_millis(1_500));
+    }
+    fixture.kill(leader);
+    fixture.leader_within(120_000)?;
+    let answered = fixture.answered();
+    assert!(fixture.wait(60_000, |it| it.answered() > answered)?, "{}", fixture.history());
+    Ok(())
+}
