@@ -120,8 +120,15 @@ pub(super) struct SourceConnecting {
     endpoint: String,
     source: Source,
     addresses: SourceArchive,
-    archive: Connecting,
+    archive: ArchiveSession,
     began_at: Nanos,
+}
+
+enum ArchiveSession {
+    Connecting(Box<Connecting>),
+    /// Since its reply, the member may have been started on the directory of another cluster. Its
+    /// archive does not show that, so the member is asked once more.
+    Unconfirmed(Box<ArchiveClient>),
 }
 
 /// When a backup that makes only one copy gives up.
@@ -227,8 +234,13 @@ impl Running {
             // A part of a log must not be on the disk without its identity.
             Phase::Connect(_) if !self.identity.is_durable() => Ok(()),
             Phase::Connect(connecting) => {
-                if let Some(archive) = connecting.archive.poll(now)? {
-                    self.on_connected(archive, now);
+                match &mut connecting.archive {
+                    ArchiveSession::Connecting(archive) => {
+                        let Some(archive) = archive.poll(now)? else { return Ok(()) };
+                        connecting.archive = ArchiveSession::Unconfirmed(Box::new(archive));
+                        (self.search, self.next_search) = (None, now.mono);
+                    }
+                    ArchiveSession::Unconfirmed(archive) => _ = archive.poll(now)?,
                 }
                 Ok(())
             }
@@ -269,6 +281,9 @@ impl Running {
         let is_silent = self.is_source_silent(now);
         let is_due = match self.phase {
             Phase::Disconnected => true,
+            Phase::Connect(ref it) => {
+                is_silent || matches!(it.archive, ArchiveSession::Unconfirmed(_))
+            }
             Phase::Follow(_, next_query) => is_silent || now.mono >= next_query,
             _ => is_silent,
         };
@@ -294,8 +309,11 @@ impl Running {
         let search = self.search.get_or_insert_with(|| {
             let endpoints = self.members.endpoints(self.config.endpoints());
             let endpoints = endpoints.into_iter().map(str::to_string).collect();
-            let first = self.connection.as_ref().filter(|_| !is_silent);
-            Search::begin(first.map(|it| it.endpoint.clone()), endpoints, &context, now)
+            let first = match &self.phase {
+                Phase::Connect(connecting) => Some(&connecting.endpoint),
+                _ => self.connection.as_ref().map(|connection| &connection.endpoint),
+            };
+            Search::begin(first.filter(|_| !is_silent).cloned(), endpoints, &context, now)
         });
         let found = search.poll((&mut self.replies, &mut self.assembler), &context, now)?;
         if found.is_some() {
@@ -313,7 +331,11 @@ impl Running {
         source.check(&self.recording_log.terms())?;
         if let Phase::Connect(connecting) = &self.phase
             && source.continues(&connecting.source)
+            && source.identity == connecting.source.identity
         {
+            if matches!(connecting.archive, ArchiveSession::Unconfirmed(_)) {
+                self.on_connected(now);
+            }
             return Ok(());
         }
         if let Some(connection) = self.connection.as_mut().filter(|it| source.continues(&it.source))
@@ -334,6 +356,7 @@ impl Running {
         let config = addresses.client_config(&self.archive_config);
         let (credentials, handle) = (Box::new(NoCredentials), self.client.handle());
         let archive = ArchiveClient::connect(config, credentials, &handle, now)?;
+        let archive = ArchiveSession::Connecting(Box::new(archive));
         let connecting =
             SourceConnecting { endpoint, source, addresses, archive, began_at: now.mono };
         self.phase = Phase::Connect(Box::new(connecting));
@@ -341,11 +364,12 @@ impl Running {
         Ok(())
     }
 
-    /// Called when the client of the source's archive is connected.
-    fn on_connected(&mut self, mut archive: ArchiveClient, now: Now) {
+    /// Called when the client of the source's archive is connected, and the source is confirmed.
+    fn on_connected(&mut self, now: Now) {
         let phase = std::mem::replace(&mut self.phase, Phase::Disconnected);
         let Phase::Connect(connecting) = phase else { return };
-        let SourceConnecting { endpoint, source, addresses, .. } = *connecting;
+        let SourceConnecting { endpoint, source, addresses, archive, .. } = *connecting;
+        let ArchiveSession::Unconfirmed(mut archive) = archive else { return };
         (self.report)(&format!("copying from member {}", source.member.id.0));
         self.gauges.set(rows::SOURCE_MEMBER, source.member.id.0.into());
         self.has_log = true;
@@ -383,7 +407,7 @@ impl Running {
             endpoint,
             source,
             addresses,
-            archive,
+            archive: *archive,
         });
         self.begin_copy(now);
     }
@@ -467,6 +491,11 @@ impl Running {
             self.known_session = connection.log.known_session();
             connection.log.stop(&mut self.archive, &self.config);
             connection.archive.close();
+        }
+        if let Phase::Connect(connecting) = &mut self.phase
+            && let ArchiveSession::Unconfirmed(archive) = &mut connecting.archive
+        {
+            archive.close();
         }
         self.gauges.set(rows::SOURCE_MEMBER, -1);
         (self.phase, self.completion.scope) = (Phase::Disconnected, None);

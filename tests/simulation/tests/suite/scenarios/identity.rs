@@ -134,3 +134,28 @@ fn members_that_are_restored_from_one_copy_fork_once() {
     assert!(fork.is_child_of(old.id), "{fork}");
     assert_eq!(fork.fork.map(|it| it.cause), Some(ForkCause::Restore));
 }
+
+#[test]
+fn a_backup_copies_nothing_from_a_member_that_gets_another_directory_after_its_reply() {
+    let mut other = Script::serving(71_000, 3, "");
+    other.echo(b"hello");
+    (0..3).for_each(|member| other.kill(member));
+    let mut script = Script::serving(72, 3, "copy backup");
+    let (leader, backup) = (script.leader(), script.backup_host().unwrap());
+    script.stop_backup(false);
+    let copies = |it: &Script| it.history().matches(&format!("from member {leader}")).count();
+    let before = copies(&script);
+    script.world().set_filter(move |it| {
+        let is_for_archive = it.from == backup && it.destination.port() % 100 == 1;
+        if is_for_archive { sim::Verdict::Drop } else { sim::Verdict::Pass }
+    });
+    script.start_backup();
+    script.run(300);
+    script.kill(leader);
+    script.restore(leader, &other.copy(leader));
+    script.start_outsider(leader, "").unwrap();
+    script.world().set_filter(|_| sim::Verdict::Pass);
+    script.echo(b"hello");
+    script.until("a complete copy", |it| it.is_backup_complete());
+    assert_eq!(copies(&script), before, "{}", script.history());
+}
