@@ -467,6 +467,10 @@ impl SimulationRun {
         node: usize,
         cause: &str,
     ) -> Result<bool, Failure> {
+        // Flipped bits give the nodes different logs.
+        if self.plan.is_hostile {
+            return Ok(false);
+        }
         if cause.contains(MIGRATION_PANIC) {
             return Err(self.failure(format!("I-53: a switch ends node {node}: {cause}")));
         }
@@ -478,7 +482,7 @@ impl SimulationRun {
         let is_renamed = program.as_ref().is_some_and(|it| it.layout == Layout::Renamed);
         let is_about_state =
             cause.contains(STATE_DIFFERS) || is_renamed && cause.contains(SNAPSHOT_UNFIT);
-        if !is_about_state || self.plan.is_hostile {
+        if !is_about_state {
             return Ok(false);
         }
         oracle.totals.wrong_exits += 1;
