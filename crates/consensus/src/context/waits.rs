@@ -242,7 +242,7 @@ impl Waits {
     }
 
     /// Replaces [`Self::nomination_delay`] while syncs are slow. Ranks then change with each sync,
-    /// so that each member would think itself first. `place` is the number of members with lower ids.
+    /// so that each member would think itself first. `place` counts the members with lower ids.
     pub(crate) fn delay_in_turn(&mut self, place: usize) -> Option<Nanos> {
         let sync @ 1.. = self.slow_sync.0 else { return None };
         Some(Nanos(2 * sync * place as i64 + self.random.below(sync / 4)))

@@ -236,10 +236,7 @@ impl Canvass {
         let is_first = ctx.config.appointed_leader == Some(ctx.id())
             || ctx.is_successor()
             || ctx.members.is_first_candidate(own, |id| !ctx.outranks(id));
-        let place = ctx.members.others().filter(|&id| id < ctx.id()).count();
-        let in_turn = ctx.waits.delay_in_turn(place);
-        let usual = || ctx.waits.nomination_delay(is_first, ctx.history.is_extended_canvass);
-        let at = now + in_turn.unwrap_or_else(usual);
+        let at = now + Nominate::delay(ctx, is_first);
         ctx.history.is_extended_canvass = false;
         Election::Nominate(Nominate::new(at, self.last_sent, now))
     }

@@ -26,6 +26,14 @@ impl Nominate {
         Self { at, last_sent: last_sent.filter(|&sent| sent == now) }
     }
 
+    /// How long this member waits before it becomes candidate.
+    pub(crate) fn delay(ctx: &mut Context, is_first: bool) -> Nanos {
+        let place = ctx.members.others().filter(|&id| id < ctx.id()).count();
+        let (waits, is_node_start) = (&mut ctx.waits, ctx.history.is_extended_canvass);
+        let in_turn = waits.delay_in_turn(place);
+        in_turn.unwrap_or_else(|| waits.nomination_delay(is_first, is_node_start))
+    }
+
     pub(crate) fn handle(self, ctx: &mut Context, input: &Input<'_>) -> Election {
         match input {
             Input::Peer(PeerMessage::RequestVote(m)) => {

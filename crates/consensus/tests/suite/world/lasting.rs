@@ -172,7 +172,7 @@ impl Run {
         Ok(())
     }
 
-    /// Ends the leader while each sync of each member takes `sync_ms`. An election may take 40 syncs.
+    /// Ends the leader while all syncs take `sync_ms`. An election may take 40 syncs.
     pub fn elect_on_slow_disks(&mut self, sync_ms: u64) -> Verdict {
         self.recover()?;
         let (leader, sync, began) = (self.world.leader().unwrap(), steps(sync_ms), self.world.step);
