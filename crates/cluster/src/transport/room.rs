@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use client::{CounterReader, CounterTypeId, Handle};
 use runtime::elastic::SHARE;
 use runtime::files::Files;
 
@@ -67,6 +68,14 @@ pub(crate) fn format_bytes(bytes: u64) -> String {
         0x2800..0xA0_0000 => format!("{} KiB", bytes >> 10),
         _ => format!("{} MiB", bytes >> 20),
     }
+}
+
+/// Searches for the counter that is not 0 while the driver lacks shared memory. It exists only
+/// after the first shortage.
+pub(crate) fn shortage_counter(handle: &Handle) -> Option<CounterReader> {
+    let all = handle.counters();
+    let id = all.ids().find(|&id| all.type_id(id) == Some(CounterTypeId::SPACE_SHORTAGE))?;
+    all.reader(id).ok()
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use client::{CounterReader, CounterTypeId, Handle, Image};
 use runtime::Nanos;
 use wire::position::Position;
 
+use crate::transport::room::shortage_counter;
+
 /// Interval of searches for the counter of the shortage, which exists only after the first one.
 const SEARCH_INTERVAL: Nanos = Nanos::from_millis(250);
 
@@ -33,9 +35,7 @@ impl DriverFacts {
     pub(crate) fn is_out_of_memory(&mut self, handle: &Handle, now: Nanos) -> bool {
         if self.shortage.is_none() && self.next_search <= now {
             self.next_search = now + SEARCH_INTERVAL;
-            let all = handle.counters();
-            let id = all.ids().find(|&id| all.type_id(id) == Some(CounterTypeId::SPACE_SHORTAGE));
-            self.shortage = id.and_then(|id| all.reader(id).ok());
+            self.shortage = shortage_counter(handle);
         }
         self.shortage.as_ref().is_some_and(|counter| counter.get() != 0)
     }

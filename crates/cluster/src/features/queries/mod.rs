@@ -25,7 +25,7 @@ use wire::cluster::query::{
 use crate::features::{Feature, Member, Route, Rows};
 use crate::members::ClusterMember;
 use crate::options::config::{ChannelsConfig, Settings};
-use crate::transport::room::Room;
+use crate::transport::room::{Room, shortage_counter};
 use services::QueryServices;
 use sessions::QuerySessions;
 
@@ -179,7 +179,7 @@ impl Queries {
     }
 
     fn serve(&mut self, member: &mut Member, is_full_pass: bool, now: Now) -> Work {
-        let Member { core, peers, clients, counters, errors, facts, settings, .. } = member;
+        let Member { handle, core, peers, clients, counters, errors, facts, settings, .. } = member;
         let Self { sessions, services, counts, state_differs } = self;
         *state_differs = facts.is_outvoted;
         if services.is_empty() {
@@ -200,6 +200,10 @@ impl Queries {
         };
         let mut work = Work::done(messages).due(due);
         work = work.and(services.do_work((&position, are_running), now, errors, on_answer));
+        // Without memory, a service cannot say that a query has ended, and clients would blame it.
+        if !services.running.notices.is_empty() && lacks_memory(handle) {
+            services.running.end_all();
+        }
         services.running.notices.drain(..).for_each(|notice| sessions.notify(notice));
         if is_full_pass && !sessions.is_empty() {
             sessions.announce_members(settings);
@@ -250,4 +254,9 @@ pub(crate) fn feed_sources<'a>(
     let list = others.map(|it| format!("{}={}", it.id.0, it.ingress)).collect::<Vec<_>>().join(",");
     let (stream_id, own_endpoint) = (channels.ingress_stream_id, own.as_bytes());
     encoded(&FeedSources { stream_id, own_endpoint, endpoints: list.as_bytes() })
+}
+
+/// Searches the driver's counters, so this is not for each pass.
+fn lacks_memory(handle: &Handle) -> bool {
+    shortage_counter(handle).is_some_and(|counter| counter.get() != 0)
 }

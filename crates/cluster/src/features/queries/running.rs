@@ -39,6 +39,13 @@ impl RunningQueries {
         self.end(|it| (it.session_id, it.query_id) == (session_id, query_id));
     }
 
+    /// Forgets the queries. The only notices left are those of their ends.
+    pub(super) fn end_all(&mut self) {
+        self.notices.retain(|(notice, _)| notice.duration_ns == 0);
+        let noticed = self.running.drain(..).filter(|it| it.noticed_at.is_some());
+        self.notices.extend(noticed.map(|it| it.notice(Nanos(0))));
+    }
+
     fn end(&mut self, is_it: impl Fn(&QueryBegun) -> bool) {
         if let Some(index) = self.running.iter().position(|it| is_it(&it.query)) {
             let ended = self.running.swap_remove(index);

@@ -228,3 +228,16 @@ fn a_client_beyond_the_limit_waits_until_another_one_has_left() {
     readers[0].close();
     assert!((0..16).any(|_| fixture.query(&mut late, b"").is_ok()));
 }
+
+#[test]
+fn a_query_is_not_blamed_for_a_member_without_memory() {
+    for (seed, length) in (1..).zip([0, 8, 100, 3_000]) {
+        let mut script = Script::serving(seed, 3, "");
+        let (mut reader, query) = (script.reader(ALL, ""), vec![b'q'; length]);
+        let (member, _) = script.query_from(&mut reader, &query).unwrap();
+        script.fill_memory(usize::try_from(member).unwrap());
+        for _ in 0..600 {
+            assert_eq!(script.query(&mut reader, &query).err(), None, "{length} bytes");
+        }
+    }
+}
