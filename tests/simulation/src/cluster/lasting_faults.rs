@@ -14,7 +14,7 @@ use sim::{HostId, LinkFaults, World};
 use super::fixture::Fixture;
 use super::node::CoreView;
 use super::oracle::Phase;
-use super::plan::{FaultKind, Port, draw_index};
+use super::plan::{FaultKind, Port, RECEIVER_WINDOWS, draw_index};
 use super::processes::Member;
 use super::scenario::{FaultEvent, Scenario};
 use super::simulation::SimulationRun;
@@ -35,7 +35,8 @@ const ROUND_MS: u64 = 10_000;
 /// About how many messages of all clients may wait for their answers while faults last.
 const BACKLOG_MAX: i64 = 64;
 /// The same for long messages. Only five of them fit into the window of the short log of a run, and
-/// no member sees how long the others wait in their clients.
+/// no member sees how long the others wait in their clients. This also applies if each slow sync
+/// takes only a receiver window of 4 KiB.
 const LONG_BACKLOG_MAX: i64 = 16;
 /// Longest datagram in bytes on a link that drops long ones. Heartbeats and votes are shorter.
 const SHORT_MTU: usize = 1_200;
@@ -172,7 +173,10 @@ impl SimulationRun {
         // The log has to grow by several segments, so that there is something to purge.
         oracle.clients.fixed_length = self.lasting.awaits_purges.then_some(6_000);
         // No bound holds for the wait in a queue that may have any length.
-        let backlog = if self.lasting.awaits_purges { LONG_BACKLOG_MAX } else { BACKLOG_MAX };
+        let is_narrow = self.plan.receiver_window < RECEIVER_WINDOWS[0]
+            && events.iter().any(|event| event.kind == FaultKind::AllSyncsSlow);
+        let backlog =
+            if self.lasting.awaits_purges || is_narrow { LONG_BACKLOG_MAX } else { BACKLOG_MAX };
         oracle.clients.backlog_max = Some((backlog / self.clients.len().max(4) as i64).max(1));
         drop(oracle);
         let began = self.world.elapsed();
