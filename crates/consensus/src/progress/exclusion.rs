@@ -19,8 +19,8 @@ use crate::{Consensus, MemberId};
 pub(super) struct Exclusion {
     /// As the leader: the time in which a member was kept out, less the time in which none was.
     duration: Nanos,
-    /// Whether this leader has begun a transfer for that reason.
-    has_tried: bool,
+    /// The successor of the last transfer that this leader has begun for that reason.
+    tried: Option<MemberId>,
     /// The transfers that this member has made for that reason, since all members were sound.
     pub(super) transfers: u32,
     all_sound: Standstill,
@@ -29,7 +29,7 @@ pub(super) struct Exclusion {
 impl Consensus {
     pub(super) fn transfer_if_member_is_kept_out(&mut self) {
         let (ctx, span) = (&self.ctx, self.ctx.progress.span);
-        let Exclusion { mut duration, mut has_tried, mut transfers, mut all_sound } =
+        let Exclusion { mut duration, mut tried, mut transfers, mut all_sound } =
             ctx.progress.exclusion;
         let is_over =
             transfers > 0 && self.status().health().sound_members == Some(ctx.members.len());
@@ -43,17 +43,17 @@ impl Consensus {
             true => Nanos(0).max(duration - span),
             false => Nanos(0),
         };
-        if has_tried && !self.leads() {
-            (has_tried, transfers) = (false, transfers.saturating_add(1));
+        if tried.is_some() && !self.leads() {
+            (tried, transfers) = (None, transfers.saturating_add(1));
         }
         if duration >= ctx.wait(Wait::KeptOut { transfers })
             && ctx.is_member_kept_out(|it| ctx.is_served(it) || ctx.has_caught_up(it))
             && let Some(successor) = ctx.best_connected_follower()
         {
-            (duration, has_tried) = (Nanos(0), true);
+            (duration, tried) = (Nanos(0), Some(successor));
             self.transfer_leadership(Some(successor), self.ctx.now);
         }
-        self.ctx.progress.exclusion = Exclusion { duration, has_tried, transfers, all_sound };
+        self.ctx.progress.exclusion = Exclusion { duration, tried, transfers, all_sound };
     }
 }
 
@@ -61,7 +61,7 @@ impl Context {
     /// Whether this leader transfers for members that it keeps out, and those would complete the
     /// quorum of its successor. They cannot catch up before the transfer.
     pub(crate) fn has_quorum_with_kept_out(&self) -> bool {
-        self.progress.exclusion.has_tried && self.could_followers_record()
+        self.progress.exclusion.tried.is_some() && self.could_followers_record()
     }
 
     fn is_served(&self, report: &ProgressReport) -> bool {
@@ -75,7 +75,10 @@ impl Context {
 
     fn best_connected_follower(&self) -> Option<MemberId> {
         let fit = self.reports().filter(|it| self.is_served(it) && it.rank < Rank::Behind);
-        fit.min_by_key(|it| (Reverse(it.able_count), it.rank)).map(|it| MemberId(it.member_id))
+        // A follower may be fit, and yet too slow for a transfer.
+        let has_failed = |id| self.progress.exclusion.tried == Some(MemberId(id));
+        fit.min_by_key(|it| (has_failed(it.member_id), Reverse(it.able_count), it.rank))
+            .map(|it| MemberId(it.member_id))
     }
 
     /// Whether an able member has contact with another one, but does not get this leader's log.

@@ -54,6 +54,11 @@ fn members_elect_a_leader_although_each_sync_takes_longer_than_a_ballot() {
 }
 
 #[test]
+fn a_leader_that_keeps_a_member_out_tries_another_successor() {
+    assert_eq!([431_479, 438_211].map(|seed| Run::new(seed, None).run()), [Ok(()), Ok(())]);
+}
+
+#[test]
 fn each_rule_of_progress_is_needed() {
     for (rule, fault, invariant) in [
         (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),
