@@ -350,6 +350,8 @@ fn a_member_takes_log_snapshot_and_events_from_a_backup_of_its_history() {
     let (code, text) = machines.run("backup repair node9 node1");
     assert_eq!((code, text.matches("repaired").count()), (Some(0), 4), "{text}");
     let node = machines.start_emitter(1, &[]);
+    let (code, text) = machines.run("describe node1 --wait 20");
+    assert_eq!(code, Some(0), "{text}{}", machines.run("errors node1").1);
     assert_eq!(machines.event_count(1), total);
     drop(node);
     damage(&archive.join("0-0.rec"), end + 40);
