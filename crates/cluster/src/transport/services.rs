@@ -259,13 +259,15 @@ impl Services {
         }
         self.next_watch = now.mono + WATCH_INTERVAL;
         let counters = self.handle.counters();
+        let find = |id| counters.find(CounterTypeId::CLIENT_HEARTBEAT, id);
         self.containers.retain_mut(|container| {
             let id = container.client_id;
-            let Some(counter) = container.heartbeat else {
-                container.heartbeat = counters.find(CounterTypeId::CLIENT_HEARTBEAT, id);
-                return true;
+            container.heartbeat = container.heartbeat.or_else(|| find(id));
+            let is_alive = match container.heartbeat {
+                Some(counter) => counters.is_registered(counter, id),
+                // It has ended before the first check, unless this driver shows no client at all.
+                None => find(self.handle.client_id().0).is_none(),
             };
-            let is_alive = counters.is_registered(counter, id);
             if !is_alive {
                 on_input(ServiceInput::Died { service: container.service });
             }
