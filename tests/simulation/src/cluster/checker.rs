@@ -335,7 +335,7 @@ impl MemberChecker {
         if let Some(recovery) = &mut self.recovery {
             let committed = as_position(self.committed.len());
             recovery.update(self.members.iter().map(|record| record.last), committed, now);
-            if recovery.longest_leaderless > self.leaderless_max {
+            if recovery.is_overdue(self.leaderless_max) {
                 let millis = recovery.longest_leaderless.as_millis();
                 lock(&self.oracle).fail(format!("I-20: no leader for {millis} ms"));
             }

@@ -11,7 +11,7 @@
 use consensus::ElectionState;
 use runtime::Nanos;
 
-use super::node::CoreView;
+use super::node::{CoreView, leader_timeout};
 
 /// Times since faults ended.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +27,8 @@ pub(super) struct RecoveryTimes {
     pub(super) recovery_time: Option<Nanos>,
     /// The longest time without a leader so far.
     pub(super) longest_leaderless: Nanos,
+    /// Whether a release has ended a member after the other faults.
+    has_late_fault: bool,
 }
 
 impl RecoveryTimes {
@@ -37,12 +39,21 @@ impl RecoveryTimes {
             leaderless_since: Some(faults_end),
             recovery_time: None,
             longest_leaderless: Nanos(0),
+            has_late_fault: false,
         }
     }
 
     /// Called at a fault after the others have ended. The time without a leader counts from here.
     pub(super) fn on_fault(&mut self, now: Nanos) {
         self.leaderless_since = self.leaderless_since.map(|_| now);
+        self.has_late_fault = true;
+    }
+
+    /// `usual_max` allows one heartbeat timeout until an election. For a member that is down, the
+    /// others wait two if they have just started, or if pauses have lengthened their timeouts.
+    pub(super) fn is_overdue(&self, usual_max: Nanos) -> bool {
+        let further = if self.has_late_fault { leader_timeout() } else { Nanos(0) };
+        self.longest_leaderless > usual_max + further
     }
 
     /// Updates the times from the present state of all members. `committed` is the end of the
