@@ -102,6 +102,8 @@ def further_caller(url: str, end: float) -> None:
             http.get(f"{url}/health"),
         ]:
             statuses[answer.status_code] += 1
+            if not answer.is_success:
+                print(f"{end - time.monotonic():.0f} s before the end: {answer.url}: {answer.text}")
             longest = max(longest, answer.elapsed.total_seconds())
         time.sleep(0.1)
     print(f"the further caller gets {dict(statuses)}, and waits at most {longest:.2f} s")
