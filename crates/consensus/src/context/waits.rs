@@ -97,6 +97,9 @@ pub(crate) enum Wait {
     /// Replaces [`Wait::Stall`] for the work of services. Its margin covers a busy machine, so it
     /// does not grow.
     ServiceStall,
+    /// Replaces [`Wait::Stall`] for clients that do not arrive. It grows less on a busy machine,
+    /// because they have waited already before they ask a follower.
+    IngressStall,
     /// A leader gives way if its log has reached no quorum for this long. A follower whose attempt
     /// to join the log has timed out needs time for another one. Its timeout grows with each failed
     /// election, so this wait doubles with each of the last terms that committed nothing. Otherwise
@@ -187,6 +190,10 @@ impl Waits {
             }
             Wait::Stall => stall(self.pauses.heartbeat_timeout()),
             Wait::ServiceStall => stall(timeouts.leader_heartbeat_timeout) + SERVICE_MARGIN,
+            Wait::IngressStall => {
+                let quiet = timeouts.leader_heartbeat_timeout;
+                stall(quiet) + (self.pauses.heartbeat_timeout() - quiet)
+            }
             Wait::Replication { futile_terms } => {
                 doubled(times(self.pauses.heartbeat_timeout(), 3), futile_terms)
             }
@@ -356,7 +363,8 @@ fn outages(waits: &Waits) -> [i64; 3] {
     // A lag just below the limit, and then half of the limit.
     let service = ms(Wait::ServiceStall) * 3 / 2;
     // The first redirect counts after a quarter of the limit.
-    [stall, ms(Wait::Stall) * 5 / 4, service].map(|wait| wait + election)
+    [stall, ms(Wait::Stall).max(ms(Wait::IngressStall) * 5 / 4), service]
+        .map(|wait| wait + election)
 }
 
 impl Timeouts {

@@ -99,11 +99,15 @@ impl Consensus {
         }
         let Election::Leader(leader) = &self.election else { return };
         let (term, at) = (ctx.leadership.term, ctx.mono());
+        if ctx.progress.led_terms[1] != Some(term) {
+            ctx.progress.led_terms = [ctx.progress.led_terms[1], Some(term)];
+        }
         ctx.progress.client_causes.on_own_stall(ctx.progress.stall.0, at);
         let Some(cause) = ctx.reason_to_give_way(leader) else { return };
         ctx.progress.client_causes.on_gave_way(cause, at);
         ctx.progress.gave_way = Some(GaveWay { term, cause, at, is_back: false });
         ctx.progress.give_way_count += 1;
+        ctx.progress.led_terms[1] = None;
         let before = self.election.state();
         self.election = election::restart(ctx);
         ctx.waits.on_transition(before, self.election.state());
@@ -152,7 +156,9 @@ impl Context {
             return Nanos(self.wait(Wait::UsualLag).0 / 2);
         }
         let is_futile = |record: &&TermRecord| served < record.term;
-        let count = self.log.terms.records().iter().rev().skip(1).take_while(is_futile).count();
+        let futile = self.log.terms.records().iter().rev().skip(1).take_while(is_futile);
+        // A term that a candidate has ended does not show that the wait was too short.
+        let count = futile.filter(|it| Some(it.term) != self.progress.led_terms[0]).count();
         let futile_terms = u32::try_from(count).unwrap_or(u32::MAX);
         let timeout = self.wait(Wait::Replication { futile_terms });
         if served == self.leadership.term { timeout } else { timeout + self.wait(Wait::JoinSyncs) }

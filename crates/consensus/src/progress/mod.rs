@@ -113,6 +113,8 @@ pub(crate) struct Progress {
     exclusion: Exclusion,
     /// The last term that committed an entry while it was the newest, or the last one at the start.
     last_served_term: LeadershipTermId,
+    /// The last two terms that this member has led without giving way, the newer one last.
+    led_terms: [Option<LeadershipTermId>; 2],
     leaderless: Option<Leaderless>,
     /// Clients that this member has reached while it did not lead, in order to redirect them.
     pub(crate) redirect_count: i64,
@@ -129,6 +131,7 @@ impl Progress {
     pub(crate) fn new(last_served_term: LeadershipTermId) -> Self {
         Self {
             last_served_term,
+            led_terms: [None; 2],
             observation: Observation::default(),
             observed_at: None,
             span: Nanos(0),

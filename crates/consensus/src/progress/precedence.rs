@@ -62,6 +62,9 @@ impl Context {
         // The others may still hear this member, and must not wait for it to win.
         let is_deaf =
             self.reports().next().is_none() && progress.received.len() >= self.config.quorum();
+        // The log has reached others, so the fault is probably in the link of this member.
+        let is_left_out = progress.stall.0 == StallCause::Reception
+            && progress.measures.last_left_out.is_some_and(|at| self.mono() < at + RECOVERY_TIME);
         match (progress.stall.0, progress.gave_way) {
             // With the last rank, no member waits for this one (R3).
             _ if self.stands_back() => Rank::StateDiffers,
@@ -72,7 +75,7 @@ impl Context {
                 _ if has_to_replay || !self.keeps_up() => Rank::Behind,
                 Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
                 _ if self.clocks.is_wrong() || progress.exclusion.transfers > 0 => Rank::Recovered,
-                _ if is_deaf => Rank::Recovered,
+                _ if is_deaf || is_left_out => Rank::Recovered,
                 _ => Rank::Fit,
             },
             _ => Rank::Stalled,

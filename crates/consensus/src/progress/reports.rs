@@ -58,7 +58,7 @@ impl Consensus {
         }
         let last = ctx.progress.received.insert(from, Received { report: *report, at: now.mono });
         if last.is_some_and(|last| last.report.redirect_count < report.redirect_count) {
-            let timeout = ctx.wait(Wait::Stall);
+            let timeout = ctx.wait(Wait::IngressStall);
             ctx.progress.measures.ingress.on_redirect(timeout);
         }
         if has_flag(report, GAVE_WAY) && report.leadership_term_id == ctx.leadership.term.0 {

@@ -73,6 +73,8 @@ pub(super) struct Measures {
     reception: Standstill,
     /// The term in which the log last failed to arrive, and when.
     last_reception_stall: Option<(LeadershipTermId, Nanos)>,
+    /// When it last failed to arrive although it had reached a quorum.
+    pub(super) last_left_out: Option<Nanos>,
     pub(super) memory: Standstill,
     pub(super) ingress: Ingress,
 }
@@ -291,6 +293,9 @@ impl Context {
         measures.reception.observe(is_waiting.then_some(value), span);
         if measures.reception.duration >= timeout {
             measures.last_reception_stall = Some((self.leadership.term, now));
+            if self.leadership.commit_position > self.log.recorded {
+                measures.last_left_out = Some(now);
+            }
         }
     }
 
@@ -393,8 +398,7 @@ impl Context {
             let is_stall = duration >= timeout;
             Waiting { cause, duration, is_stall, is_overdue: is_stall && is_to_blame }
         };
-        let (replication, gap) =
-            (measures.replication.duration, self.progress.observation.ingress_gap);
+        let replication = measures.replication.duration;
         let is_unreplicated = replication.0 > 0 && replication >= self.replication_timeout();
         let is_allowed = self.progress.client_causes.allow_giving_way(self.mono());
         // A follower that receives nothing but catch-ups stays stalled between them.
@@ -415,12 +419,16 @@ impl Context {
                 ..row(StallCause::Replication, replication, true)
             },
             Waiting { is_stall: is_unreceived, ..reception },
-            row(
-                StallCause::Ingress,
-                measures.ingress.failure_duration(timeout).max(gap),
-                is_allowed,
-            ),
+            self.waiting_for_clients(is_allowed),
         ]
+    }
+
+    fn waiting_for_clients(&self, is_to_blame: bool) -> Waiting {
+        let (timeout, gap) = (self.wait(Wait::IngressStall), self.progress.observation.ingress_gap);
+        let failure = self.progress.measures.ingress.failure_duration(timeout);
+        let is_stall = failure >= timeout || gap >= self.wait(Wait::Stall);
+        let (duration, is_overdue) = (failure.max(gap), is_stall && is_to_blame);
+        Waiting { cause: StallCause::Ingress, duration, is_stall, is_overdue }
     }
 
     fn waiting_for_services(&self) -> Waiting {

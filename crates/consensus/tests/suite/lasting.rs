@@ -59,6 +59,21 @@ fn a_leader_that_keeps_a_member_out_tries_another_successor() {
 }
 
 #[test]
+fn a_term_that_a_candidate_has_ended_does_not_double_the_wait_for_followers() {
+    assert_eq!(Run::new(441_495, None).run(), Ok(()));
+}
+
+#[test]
+fn failed_ingress_on_a_busy_machine_leaves_time_for_a_second_sick_leader() {
+    assert_eq!(Run::new(447_015, None).run(), Ok(()));
+}
+
+#[test]
+fn a_member_that_the_log_does_not_reach_does_not_stand_first() {
+    assert_eq!(Run::new(517_399, None).run(), Ok(()));
+}
+
+#[test]
 fn each_rule_of_progress_is_needed() {
     for (rule, fault, invariant) in [
         (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),
