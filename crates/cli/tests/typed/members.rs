@@ -148,11 +148,14 @@ impl Members {
         fs::read_to_string(self.directory.join(format!("{id}.log"))).unwrap()
     }
 
-    /// The last line of a member that has ended by itself.
+    /// The last line of a member that has ended by itself. Other threads run while a process
+    /// aborts, so an event may follow that line.
     pub(crate) fn failure(&mut self, id: usize) -> Option<String> {
         assert!(!self.processes[id].as_mut()?.try_wait().unwrap()?.success());
         self.processes[id] = None;
-        self.log(id).lines().last().map(String::from)
+        let log = self.log(id);
+        let abort = log.lines().find(|it| it.starts_with("failed: the service has ended"));
+        abort.or_else(|| log.lines().last()).map(String::from)
     }
 
     #[track_caller]
