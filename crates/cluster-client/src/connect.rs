@@ -142,13 +142,13 @@ impl Connect {
     pub(crate) fn inquiry(
         config: &Config,
         handle: &Handle,
-        (member_id, term): (i32, i64),
+        leader: Option<(i32, i64)>,
         now: Now,
     ) -> Result<Self, SessionError> {
         let connect = Self::new(config, handle, now)?;
-        let route = connect.routes.iter().position(|route| route.member_id == member_id);
-        let next_request_at = now.mono + route.map_or(Nanos(0), |_| ASK_INTERVAL);
-        let leader = route.map(|route| (route, term));
+        let route_to = |id| connect.routes.iter().position(|route| route.member_id == id);
+        let leader = leader.and_then(|(id, term)| Some((route_to(id)?, term)));
+        let next_request_at = now.mono + leader.map_or(Nanos(0), |_| ASK_INTERVAL);
         Ok(Self { is_inquiry: true, leader, next_request_at, ..connect })
     }
 

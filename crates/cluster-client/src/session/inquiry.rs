@@ -60,10 +60,13 @@ impl Session {
         let has_offered = std::mem::take(&mut self.has_offered);
         match &self.state {
             State::Connected(publication) => inquiry.watch(publication, has_offered, handle, now),
+            State::AwaitConnection { .. } => inquiry.await_connection(now),
             _ => inquiry.delivery = Delivery::NEW,
         }
         let leader = (self.leader_member_id, self.leadership_term_id);
-        let (work, refusal) = inquiry.poll(handle, leader, now);
+        // A leader that accepts no connection has had its turn.
+        let first = (!matches!(self.state, State::AwaitConnection { .. })).then_some(leader);
+        let (work, refusal) = inquiry.poll(handle, first, now);
         let Some(refusal) = refusal else { return work };
         let (since, answered_at) = (now.mono, Some(now.mono));
         let member = MemberEndpoint { member_id: leader.0, endpoint: refusal.endpoint };
@@ -122,6 +125,15 @@ impl Inquiry {
         self.patience.on_sign(now.mono);
     }
 
+    /// A new leader may send messages although no client reaches it. And the wait for its
+    /// announcement has counted as one for a late message.
+    fn await_connection(&mut self, now: Now) {
+        if self.watched.take().is_some() {
+            self.delivery = Delivery::NEW;
+        }
+        self.delivery.patience.expect_sign(now.mono);
+    }
+
     #[inline]
     fn watch(
         &mut self,
@@ -140,10 +152,15 @@ impl Inquiry {
         }
     }
 
-    /// `leader` has the member id and the term that the session knows. Also returns the answer
+    /// `leader` has the id and the term of the member to ask first. Also returns the answer
     /// of a leader, if one has arrived in this pass.
     #[inline]
-    fn poll(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
+    fn poll(
+        &mut self,
+        handle: &Handle,
+        leader: Option<(i32, i64)>,
+        now: Now,
+    ) -> (Work, Option<Refusal>) {
         let due = self.patience.ends_at.min(self.delivery.patience.ends_at);
         self.is_overdue = now.mono >= due;
         let due = due.max(self.retry_at);
@@ -154,7 +171,12 @@ impl Inquiry {
     }
 
     #[cold]
-    fn ask(&mut self, handle: &Handle, leader: (i32, i64), now: Now) -> (Work, Option<Refusal>) {
+    fn ask(
+        &mut self,
+        handle: &Handle,
+        leader: Option<(i32, i64)>,
+        now: Now,
+    ) -> (Work, Option<Refusal>) {
         let connect = match self.asking.take() {
             Some(connect) => Ok(connect),
             None => Connect::inquiry(&self.config, handle, leader, now).map(Box::new),
