@@ -222,6 +222,10 @@ impl Waits {
         self.slow_sync = if is_slow { usual.min(SLOW_SYNC_MAX) } else { Nanos(0) };
     }
 
+    pub(crate) const fn are_votes_slow(&self) -> bool {
+        self.slow_sync.0 > 0
+    }
+
     /// Counts the failed elections since this member last completed one. Called after each step of
     /// the election, with the states before and after the step.
     pub(crate) fn on_transition(&mut self, before: ElectionState, after: ElectionState) {

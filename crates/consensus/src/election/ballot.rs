@@ -287,7 +287,9 @@ impl CandidateBallot {
         // A ballot also ends after the configured timeout if it cannot be won, or if another
         // candidate missed the request for votes: the request is sent only once per ballot.
         let is_lost = is_due && (self.is_request_missed || ctx.members.is_ballot_lost(term));
-        if !is_lost && !self.timer.has_elapsed(ctx, longest) {
+        // A vote against this member needs no sync, so on slow disks it comes long before others.
+        let is_open = ctx.waits.are_votes_slow() && ctx.members.may_get_quorum(term, quorum);
+        if (!is_lost || is_open) && !self.timer.has_elapsed(ctx, longest) {
             return Election::CandidateBallot(self);
         }
         canvass::enter(ctx)

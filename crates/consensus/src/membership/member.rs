@@ -285,6 +285,13 @@ impl Members {
             || self.members.iter().any(|member| member.vote == Some((term, false)))
     }
 
+    /// Whether the members that have reported their logs may still give this one a quorum of votes.
+    pub(crate) fn may_get_quorum(&self, term: LeadershipTermId, quorum: usize) -> bool {
+        let may_vote = |it: &&Member| it.reported_log.is_some() && it.vote != Some((term, false));
+        self.get(self.own).is_some_and(|own| own.vote == Some((term, true)))
+            && self.members.iter().filter(may_vote).count() >= quorum
+    }
+
     /// Whether `holds` is true for a quorum, and for every member that is awaited.
     fn holds_for_awaited(
         &self,

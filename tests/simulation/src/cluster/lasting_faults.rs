@@ -298,7 +298,9 @@ impl SimulationRun {
         let syncs = |it: &Member| it.options.as_ref().unwrap_or(&self.plan).sync != SyncLevel::None;
         let are_equal = kind == FaultKind::LongStep
             || self.members.iter().all(|it| syncs(it) == syncs(&self.members[0]));
-        self.expect_delay(description, span, are_equal);
+        // A leader that syncs then gives way, and every member syncs its votes.
+        let election = Nanos(if are_equal { 0 } else { 40 * sync_time.0 });
+        self.expect_delay(description, span + election, are_equal);
     }
 
     /// If the sound members share the name server, they know all addresses, and have to elect a

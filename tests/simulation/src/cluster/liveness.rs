@@ -105,7 +105,8 @@ impl SimulationRun {
                 |at| it.world.elapsed() > at + span && it.liveness.exclusion_since.is_none();
             it.liveness.faults.is_empty() || since.is_some_and(is_over)
         };
-        self.operate_until(|it| is_decided(it) || it.world.elapsed() > began + VERDICT_TIME_MAX)?;
+        let end = began + VERDICT_TIME_MAX.max(self.liveness.wait_max + WAIT_MAX + WAIT_MAX);
+        self.operate_until(|it| is_decided(it) || it.world.elapsed() > end)?;
         if is_decided(self) {
             return Ok(());
         }

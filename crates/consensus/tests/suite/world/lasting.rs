@@ -172,14 +172,14 @@ impl Run {
         Ok(())
     }
 
-    /// Ends the leader while all syncs take `sync_ms`. An election may take 40 syncs.
+    /// Ends the leader while all syncs take `sync_ms`. An election may take 30 syncs.
     pub fn elect_on_slow_disks(&mut self, sync_ms: u64) -> Verdict {
         self.recover()?;
         let (leader, sync, began) = (self.world.leader().unwrap(), steps(sync_ms), self.world.step);
         self.world.nodes.iter_mut().for_each(|node| node.delays.sync = sync);
         self.world.crash(leader);
         while self.world.leader().is_none() {
-            if self.world.step > began + 40 * sync {
+            if self.world.step > began + 30 * sync {
                 return self.fail("no leader");
             }
             self.step()?;
