@@ -82,6 +82,27 @@ impl Output {
     }
 }
 
+/// Builds a program, and returns its path. `cargo run` takes only one package, and so would build
+/// the libraries once more with other features.
+fn build(program: &Program) -> Result<String, String> {
+    let Program { package, name, profile } = *program;
+    let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    build.args(["build", "--quiet", "--message-format", "json-render-diagnostics"]);
+    build.args(["--profile", profile, "--package", package]).stderr(Stdio::inherit());
+    if [CHAOS.package, INTEROP.package].contains(&package) {
+        // These programs start `coracle`, which they expect in the directory of their own binary.
+        build.args(["--package", "coracle-cli"]);
+    } else {
+        build.args(["--bin", name]);
+    }
+    let output = build.output().map_err(|error| format!("cargo: {error}"))?;
+    let path = String::from_utf8_lossy(&output.stdout).lines().find_map(|line| {
+        let message: serde_json::Value = serde_json::from_str(line).ok()?;
+        message["executable"].as_str().filter(|_| message["target"]["name"] == name).map(Into::into)
+    });
+    path.filter(|_| output.status.success()).ok_or_else(|| format!("{package} does not build"))
+}
+
 /// Builds and runs a program, and passes each line of its output to `read`, which returns the text
 /// to print for it. Returns the exit code, or `None` if a signal ended the program.
 pub(crate) fn run_lines(
@@ -89,21 +110,10 @@ pub(crate) fn run_lines(
     options: &[String],
     mut read: impl FnMut(&str) -> Option<String>,
 ) -> Result<Option<i32>, String> {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_string());
-    let Program { package, name, profile } = *program;
-    let mut build = Command::new(&cargo);
-    build.args(["build", "--quiet", "--profile", profile, "--package", package]);
-    if [CHAOS.package, INTEROP.package].contains(&package) {
-        // These programs start `coracle`, which they expect in the directory of their own binary.
-        build.args(["--package", "coracle-cli"]);
-    }
-    if !build.status().is_ok_and(|status| status.success()) {
-        return Err(format!("{package} does not build"));
-    }
-    let mut command = Command::new(&cargo);
-    command.args(["run", "--quiet", "--profile", profile, "--package", package, "--bin", name]);
-    command.arg("--").args(options).stdout(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| format!("cargo: {error}"))?;
+    let name = program.name;
+    let mut command = Command::new(build(program)?);
+    command.args(options).stdout(Stdio::piped());
+    let mut child = command.spawn().map_err(|error| format!("{name}: {error}"))?;
     for line in child.stdout.take().into_iter().flat_map(|it| BufReader::new(it).split(b'\n')) {
         let line = line.map_err(|error| format!("output of {name}: {error}"))?;
         if let Some(shown) = read(&String::from_utf8_lossy(&line)) {
