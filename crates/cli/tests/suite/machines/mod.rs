@@ -8,7 +8,6 @@ mod interruptions;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::net::UdpSocket;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
@@ -34,7 +33,11 @@ impl Machines {
         let name = format!("coracle-machines-{port_min}-{}", std::process::id());
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&directory).unwrap();
-        let is_free = |port| UdpSocket::bind(("127.0.0.1", port)).is_ok();
+        // A socket that tried a port could keep a member from it, also in a forked child.
+        let sockets = std::fs::read_to_string("/proc/net/udp").unwrap();
+        let is_free = |port: u16| {
+            ["0100007F", "00000000"].iter().all(|it| !sockets.contains(&format!("{it}:{port:04X}")))
+        };
         // Member n uses the four ports after the base port + 100 n.
         let are_free = |base: &u16| (0..3).all(|id| (1..5).all(|it| is_free(base + 100 * id + it)));
         let base_port = (port_min..32_000).step_by(10).find(are_free).unwrap();
@@ -152,10 +155,17 @@ impl Machines {
             };
             let directory = it.path("driver", number);
             let driver = client::Config { directory, ..client::Config::default() };
-            let Ok(mut session) = ClusterSession::connect(config, driver) else { return false };
-            before = it.echoes(number).unwrap_or(0);
-            session.send(b"hello").is_ok()
-                && session.receive(Nanos::from_secs(5)).is_ok_and(|answer| answer.is_some())
+            let answer = ClusterSession::connect(config, driver).and_then(|mut session| {
+                before = it.echoes(number).unwrap_or(0);
+                session.send(b"hello")?;
+                Ok(session.receive(Nanos::from_secs(5))?.is_some())
+            });
+            let is_answered = matches!(answer, Ok(true));
+            if !is_answered {
+                let errors = it.run(&format!("errors node{number}")).1;
+                eprintln!("no answer from machine {number}: {answer:?}\n{errors}");
+            }
+            is_answered
         });
         // The gauge may follow the answer by a moment.
         self.until("the count of the echo", |it| it.echoes(number) > Some(before));
