@@ -150,9 +150,7 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
     // The other tests cannot leave out checks, so their first failure has to be the right one.
     let required = bug.invariant.as_ref().filter(|_| bug.test != SimulationTest::Cluster);
     // A sweep without a failing seed also fails if its options leave out a kind of fault.
-    if required.is_some_and(|id| !text.contains(&format!("{id}:")))
-        || text.contains("seeds, 0 failed")
-    {
+    if required.is_some_and(|id| !names_invariant(&text, id)) || text.contains("seeds, 0 failed") {
         return Ok(TestResult { failure: None });
     }
     let last_line = || text.lines().last().unwrap_or_default().to_string();
@@ -160,6 +158,11 @@ fn run_test(tree: &Path, bug: &Bug, number: u32) -> Result<TestResult, BugsError
         || Err(BugsError::NoSeed { bug: bug.name.clone(), text: last_line() }),
         |failure| Ok(TestResult { failure: Some(failure) }),
     )
+}
+
+/// The transport test follows the id with its meaning in brackets.
+fn names_invariant(text: &str, id: &str) -> bool {
+    [":", " ("].iter().any(|end| text.contains(&format!("{id}{end}")))
 }
 
 /// Finds the first failure in the output of a simulation test. Returns the number of seeds up to
@@ -221,6 +224,13 @@ mod tests {
         let run = "FAULT live write (seed 5), the run itself: no space";
         assert_eq!(find_failure(run, 1), Some((5, "the run itself: no space".to_string())));
         assert_eq!(find_failure("no failure", 1), None);
+    }
+
+    #[test]
+    fn an_invariant_is_recognised_with_and_without_its_meaning() {
+        for text in ["seed 2: I-16: lost", "seed 2: I-16 (exact delivery): lost"] {
+            assert!(names_invariant(text, "I-16") && !names_invariant(text, "I-1"), "{text}");
+        }
     }
 
     #[test]
