@@ -184,7 +184,12 @@ impl Context {
             // After a restart, this member refuses leaders of terms below its candidate term, as if
             // it had voted in that term (V1).
             votes: Votes::new(candidate.max(term), candidate),
-            electorate: Electorate { incarnation: recovery.incarnation, known, membership: None },
+            electorate: Electorate {
+                incarnation: recovery.incarnation,
+                known,
+                membership: None,
+                followed: None,
+            },
             members: Members::new(config.member_id, &config.members),
             leadership: Leadership::new(term, now.mono),
             waits: Waits::new(config.timeouts, seed),

@@ -48,6 +48,8 @@ pub(crate) struct Electorate {
     pub(crate) known: KnownMemberships,
     /// The membership that this member proposes as a candidate, or leads.
     pub(crate) membership: Option<Membership>,
+    /// The membership with which the leader that this member follows has announced its term.
+    pub(crate) followed: Option<Membership>,
 }
 
 impl Context {
@@ -171,17 +173,25 @@ impl Context {
         self.constraints().iter().all(|constraint| self.electorate.known.covers(constraint))
     }
 
-    /// Settles the membership of the leader, because an entry of the leader's term was committed.
-    /// Older memberships are then not in force any more.
-    pub(crate) fn settle_membership(&mut self, leader: MemberId) {
+    /// Keeps the membership of a leader that has just announced its term. By the time of the first
+    /// commit, its latest introduction may be that of a delayed message, or of its next election.
+    pub(crate) fn keep_membership_of(&mut self, leader: MemberId) {
         let introduction = self.members.get(leader).and_then(|leader| leader.introduction.as_ref());
-        let membership = if leader == self.id() {
-            self.electorate.membership.clone()
-        } else if introduction == Some(&Introduction::SILENT) {
+        self.electorate.followed = if introduction == Some(&Introduction::SILENT) {
             // The leader runs Aeron, which sends no introductions.
             Some(Membership::unreported(&self.config.members))
         } else {
             introduction.and_then(|latest| latest.membership.clone())
+        };
+    }
+
+    /// Settles the membership of the leader, because an entry of the leader's term was committed.
+    /// Older memberships are then not in force any more.
+    pub(crate) fn settle_membership(&mut self, leader: MemberId) {
+        let membership = if leader == self.id() {
+            self.electorate.membership.clone()
+        } else {
+            self.electorate.followed.clone()
         };
         let Some(membership) = membership else { return };
         let mut known = self.electorate.known.clone();

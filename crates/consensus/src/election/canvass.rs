@@ -287,6 +287,7 @@ impl Canvass {
         if failed.is_some_and(|copies| !copies.is_retry_due(term, pause, ctx.mono())) {
             return Election::Canvass(self);
         }
+        ctx.keep_membership_of(leader);
         let log_term = ctx.log.terms.last();
         if log_term == term {
             // Our record of this term came from this leader, so the term tables agree.

@@ -89,6 +89,14 @@ fn five_members_with_replaced_disks_keep_the_invariants() {
     assert!(totals.replaced > 30, "{totals:?}");
 }
 
+/// At these seeds, an older message of the leader arrives between its new term and the commit.
+#[test]
+fn a_follower_settles_the_membership_of_its_term_despite_a_delayed_message() {
+    for (seed, members) in [(600_585, 3), (600_115, 5)] {
+        assert_eq!(run_with_replaced_disks(seed, members, Rules::default(), 3_000).1, None);
+    }
+}
+
 #[test]
 fn members_that_elect_while_their_services_load_keep_the_invariants() {
     for (members, count) in [(3, 80), (5, 40)] {
