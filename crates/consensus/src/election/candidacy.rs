@@ -144,13 +144,35 @@ impl Context {
     /// that may be in force. Returns false, and stores nothing, if there are too many, or if the
     /// election [is futile](Self::is_futile).
     pub(crate) fn record_proposal(&mut self, membership: &Membership) -> bool {
+        self.record_constraints(membership, Some(membership))
+    }
+
+    /// Drops an ended proposal of this member for which the members that have reported are too few.
+    /// The others wait for it while this member lists it, so no further vote might come to drop it.
+    pub(crate) fn drop_hindering_proposal(&mut self) {
+        let proposals = self.electorate.known.proposed.iter();
+        let mut ended =
+            proposals.filter(|it| it.by == Some(self.id()) && self.has_ended(it)).peekable();
+        if ended.peek().is_none() {
+            return;
+        }
+        let present = self.membership_in(self.votes.candidate());
+        let reported = self.voting_seats(&present, |member| member.reported_log.is_some());
+        if present.has_majority(&reported)
+            && ended.any(|it| !it.allows(&reported) && !self.constraints().contains(&it))
+        {
+            self.record_constraints(&present, None);
+        }
+    }
+
+    fn record_constraints(&mut self, membership: &Membership, added: Option<&Membership>) -> bool {
         let constraints = self.constraints().into_iter().cloned();
         // Only a settled membership has no proposer.
         let (settled, proposed) = constraints.partition::<Vec<_>, _>(|known| known.by.is_none());
         let mut known =
             KnownMemberships { settled: settled.into_iter().next(), proposed: Vec::new() };
         let is_possible = !known.settled.as_ref().is_some_and(|it| self.is_futile(membership, it))
-            && proposed.iter().chain([membership]).all(|next| known.propose(next));
+            && proposed.iter().chain(added).all(|next| known.propose(next));
         if is_possible {
             self.persist_known(known);
         }

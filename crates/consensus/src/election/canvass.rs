@@ -202,6 +202,7 @@ impl Canvass {
         let interval = ctx.wait(Wait::CanvassInterval);
         if is_due(self.last_sent, interval, now) {
             self.last_sent = Some(now);
+            ctx.drop_hindering_proposal();
             let message = ctx.canvass_position();
             ctx.send_all(&message);
         }

@@ -97,6 +97,12 @@ fn a_follower_settles_the_membership_of_its_term_despite_a_delayed_message() {
     }
 }
 
+/// A member that was cut off has proposed an old directory. Then two more disks were replaced.
+#[test]
+fn a_failed_candidate_drops_a_proposal_for_which_the_others_would_wait() {
+    assert_eq!(run_with_replaced_disks(602_506, 5, Rules::default(), 3_000).1, None);
+}
+
 #[test]
 fn members_that_elect_while_their_services_load_keep_the_invariants() {
     for (members, count) in [(3, 80), (5, 40)] {
