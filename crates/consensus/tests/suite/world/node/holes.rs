@@ -66,6 +66,10 @@ impl World {
         if count == 0 || !self.dice.one_in(20) {
             return;
         }
+        if self.needs_backup() {
+            self.nodes[asker].disk.damaged.clear();
+            return self.report_holes(asker);
+        }
         self.report_holes(asker);
         let damaged = &self.nodes[asker].disk.damaged;
         let from = *damaged.iter().nth(self.dice.below(count) as usize).unwrap();
@@ -73,6 +77,19 @@ impl World {
         if let Some(PieceClaim { term, .. }) = self.claim(asker, from) {
             self.fetches.push(Fetch { asker, source, from, term, stage: Stage::Requested });
         }
+    }
+
+    /// Whether the faults have left a case for `coracle backup repair`. An entry that is gone
+    /// everywhere is dropped only if a quorum of voters lacks it, and a loss may take a vote away.
+    fn needs_backup(&self) -> bool {
+        let disks = || self.nodes.iter().map(|node| &node.disk);
+        let able = disks().filter(|disk| {
+            let has_copy = |&at: &usize| disks().any(|it| it.intact_entry(at) == disk.log.get(at));
+            disk.loss.is_none() && disk.damaged.iter().all(has_copy)
+        });
+        self.faults.damage_one_in == 0
+            && disks().any(|it| it.loss.is_some())
+            && able.count() <= self.nodes.len() / 2
     }
 
     /// Takes some of the pieces under way to their next stage.
