@@ -8,15 +8,15 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use super::nomination::Nominate;
+use super::truncation::Truncation;
 use super::{Election, ballot, follower};
 use crate::context::digest::DigestWriter;
 use crate::context::waits::{Wait, is_due};
 use crate::context::{Context, Halt};
 use crate::election::leadership::{Role, VerifiedLeader};
 use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::interface::input::{ArchiveInput, Input};
+use crate::interface::input::Input;
 use crate::interface::message::{NewLeadershipTerm, PeerMessage};
-use crate::log::loss;
 use crate::log::own_log::Log;
 use crate::log::term::TermTable;
 
@@ -28,14 +28,6 @@ pub(crate) struct Canvass {
     startup_deadline: Nanos,
     last_sent: Option<Nanos>,
     comparison: Option<TermComparison>,
-}
-
-/// The archive truncates our recording; `Truncated` ends this phase.
-#[derive(Clone, Debug)]
-pub(crate) struct Truncation {
-    position: Position,
-    /// The first term to drop from the term table afterwards.
-    drop_from: Option<LeadershipTermId>,
 }
 
 /// Comparison of our term table with a leader's, from our last term downwards (F1).
@@ -567,35 +559,4 @@ fn finish(
     });
     ctx.history.is_extended_canvass = false;
     follower::adopt(ctx, answer)
-}
-
-impl Truncation {
-    pub(crate) const fn new(position: Position) -> Self {
-        Self { position, drop_from: None }
-    }
-
-    pub(crate) fn digest(&self, writer: &mut DigestWriter<'_>) {
-        let Self { position, drop_from } = self;
-        writer.word(3);
-        writer.position(*position);
-        writer.maybe_term(*drop_from);
-    }
-
-    pub(crate) fn handle(self, ctx: &mut Context, input: &Input<'_>) -> Election {
-        match input {
-            Input::Archive(ArchiveInput::Truncated { position }) => {
-                // Terms are dropped only after the recording was truncated (P3).
-                ctx.log.recorded = (*position).min(self.position);
-                if let Some(term) = self.drop_from {
-                    ctx.drop_terms(term);
-                }
-                ctx.drop_terms_past_end();
-                ctx.holes.on_truncated(ctx.log.recorded);
-                loss::on_truncated(ctx, ctx.log.recorded);
-                enter(ctx)
-            }
-            Input::Archive(ArchiveInput::Failed) => super::restart(ctx),
-            _ => Election::Truncation(self),
-        }
-    }
 }

@@ -13,6 +13,7 @@ pub(crate) mod leader;
 pub(crate) mod leadership;
 mod nomination;
 pub(crate) mod replay;
+pub(crate) mod truncation;
 pub(crate) mod votes;
 
 use alloc::collections::BTreeSet;
@@ -27,10 +28,11 @@ use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::PeerMessage;
 use crate::log::loss;
 use ballot::{CandidateBallot, FollowerBallot};
-use canvass::{Canvass, Truncation};
+use canvass::Canvass;
 use follower::Follower;
 use leader::Leader;
 use nomination::Nominate;
+use truncation::Truncation;
 
 /// Election state with Aeron's names and numbers (counter type 207).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -33,8 +33,8 @@ use wire::position::Position;
 
 use crate::context::{Context, Halt};
 use crate::election::Election;
-use crate::election::canvass::Truncation;
 use crate::election::restart;
+use crate::election::truncation::Truncation;
 use crate::interface::action::Persist;
 use crate::interface::id::LeadershipTermId;
 
