@@ -93,6 +93,21 @@ pub struct ReleaseState {
     pub limits: Vec<LimitState>,
 }
 
+/// The size of a table or of a set of timers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableSize {
+    pub(crate) rows: usize,
+    pub(crate) bytes: usize,
+}
+
+impl TableSize {
+    /// `bytes` are those of the numbers and texts in all keys and values.
+    #[must_use]
+    pub const fn new(rows: usize, bytes: usize) -> Self {
+        Self { rows, bytes }
+    }
+}
+
 /// What [`Managed::skip`] gets if an operator gives up the values with this path in the snapshot at
 /// `position`. It is negative, so no event has it.
 #[must_use]

@@ -13,6 +13,10 @@ const MARK: &[u8] = b"\x03\xc7caller";
 pub const KEY_REUSED: &[u8] = b"error: key reused";
 /// The answer if there is no room for another key.
 pub const KEYS_FULL: &[u8] = b"error: keys full";
+/// The query that asks a typed service for how long this caller's new keys are refused. The answer
+/// is milliseconds in decimal digits.
+#[doc(hidden)]
+pub const KEY_WAIT: &[u8] = b"\x04key wait";
 /// The answer if the sender may not name this caller.
 pub const NO_GATEWAY: &[u8] = b"error: no gateway";
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use wire::counters::table::service::{KEY_BYTES, REFUSALS};
+use wire::counters::table::service::{KEY_BYTES, KEY_FILL, REFUSALS};
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL, NO_GATEWAY};
 
@@ -20,6 +20,8 @@ use crate::{Cluster, ClusterSessionId, StateHasher};
 const OVERHEAD_BYTES: usize = 128;
 /// Maximum number of entries that one message removes while there is room.
 const EXPIRED_MAX: usize = 8;
+/// The wait for room is exact up to this many entries. Further ones are sampled, ever more thinly.
+const EXACT_WAIT_ENTRIES: usize = 256;
 
 impl Deduplication {
     /// Like [`Deduplication::admit_numbered`], and also executes a request with an idempotency key
@@ -36,6 +38,7 @@ impl Deduplication {
         if self.keys.bytes > 0 {
             (0..EXPIRED_MAX).try_for_each(|_| self.keys.expire_first(cluster.key_time()));
             cluster.set_counter(KEY_BYTES, self.keys.bytes);
+            cluster.set_counter(KEY_FILL, self.keys.fill_percent());
         }
         let Some(envelope) = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode) else {
             return self.admit_numbered(cluster, message);
@@ -73,6 +76,13 @@ impl Deduplication {
         self.keys.limits = Some((time.as_millis().try_into().unwrap_or(i64::MAX), bytes));
     }
 
+    /// From the last message on, how long it takes until this principal has room for a new key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn key_wait(&self, principal: &[u8]) -> Duration {
+        Duration::from_millis(self.keys.wait_ms(principal).try_into().unwrap_or(0))
+    }
+
     /// Leaves the key of the admitted request unused.
     #[doc(hidden)]
     #[inline]
@@ -90,6 +100,10 @@ pub(super) struct Keys {
     bytes: usize,
     pub(super) hash: u64,
     limits: Option<(i64, usize)>,
+    /// The principal that had the most bytes when it last added a key, and its present bytes.
+    fullest: (Vec<u8>, usize),
+    /// The latest time that is known.
+    time: i64,
     caller: Vec<u8>,
     /// The record of the admitted request, without its answer; empty if it has no key.
     admitted: Vec<u8>,
@@ -165,7 +179,13 @@ impl Keys {
         let entry = Entry::of(&record).filter(|it| (0..i64::MAX).contains(&it.number))?;
         (self.records.is_empty() || entry.number == self.next_number()).then_some(())?;
         self.numbers.insert(entry.name.into(), entry.number);
-        *self.bytes_by_principal.entry(entry.principal.into()).or_default() += entry.size;
+        let own = self.bytes_by_principal.entry(entry.principal.into()).or_default();
+        *own += entry.size;
+        if *own > self.fullest.1 {
+            entry.principal.clone_into(&mut self.fullest.0);
+            self.fullest.1 = *own;
+        }
+        self.time = entry.time;
         self.bytes += entry.size;
         self.hash ^= StateHasher::new().bytes(&record).finish();
         self.records.push_back(record);
@@ -181,18 +201,47 @@ impl Keys {
     }
 
     /// One principal gets three quarters of what the others leave.
+    fn share(&self, bytes_of_others: usize) -> usize {
+        self.limits().1.saturating_sub(bytes_of_others) / 4 * 3
+    }
+
     fn has_room(&self, principal: &[u8]) -> bool {
         let own = self.bytes_by_principal.get(principal).copied().unwrap_or(0);
-        own < self.limits().1.saturating_sub(self.bytes - own) / 4 * 3
+        own < self.share(self.bytes - own)
+    }
+
+    fn fill_percent(&self) -> usize {
+        let own = self.fullest.1;
+        (own * 100 / self.share(self.bytes - own).max(1)).min(100)
+    }
+
+    /// Finds the entry whose expiry makes room, unless others take that first.
+    fn wait_ms(&self, principal: &[u8]) -> i64 {
+        let mut own = self.bytes_by_principal.get(principal).copied().unwrap_or(0);
+        let (mut others, mut index, mut wait) = (self.bytes - own, 0, 0);
+        while own >= self.share(others)
+            && let Some(entry) = self.records.get(index).and_then(|it| Entry::of(it))
+        {
+            let step = 1 + index / EXACT_WAIT_ENTRIES;
+            let bytes = if entry.principal == principal { &mut own } else { &mut others };
+            *bytes = bytes.saturating_sub(entry.size * step);
+            let age = self.time.saturating_sub(entry.time);
+            (index, wait) = (index + step, self.limits().0.saturating_sub(age).saturating_add(1));
+        }
+        wait
     }
 
     fn expire_first(&mut self, time: i64) -> Option<()> {
+        self.time = time;
         let record = self.records.front()?;
         let entry =
             Entry::of(record).filter(|it| time.saturating_sub(it.time) > self.limits().0)?;
         self.numbers.remove(entry.name);
         let own = self.bytes_by_principal.get_mut(entry.principal)?;
         *own -= entry.size;
+        if entry.principal == self.fullest.0 {
+            self.fullest.1 = *own;
+        }
         if *own == 0 {
             self.bytes_by_principal.remove(entry.principal);
         }
@@ -205,6 +254,30 @@ impl Keys {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn add(keys: &mut Keys, caller: &[u8], time: i64) -> bool {
+        let envelope = Envelope { caller, key: &time.to_le_bytes(), payload: b"" };
+        keys.admit(&envelope, b"", time).map(|_| keys.on_answer(b"")).is_ok()
+    }
+
+    #[test]
+    fn a_refused_caller_has_room_after_the_wait_and_not_before() {
+        // The other caller takes room, so that more than the first entry has to expire.
+        for (bytes, tolerance) in [(20_000, 0), (4_000_000, 30)] {
+            let mut keys = Keys { limits: Some((60_000, bytes)), ..Keys::default() };
+            let time = (0..30).find(|it| !add(&mut keys, b"a", *it)).unwrap_or(30);
+            assert_eq!(
+                (keys.wait_ms(b"a"), keys.fill_percent()),
+                (0, keys.bytes * 400 / 3 / bytes)
+            );
+            let time = (time..).find(|it| !add(&mut keys, b"a", *it)).unwrap();
+            let time = (time..).find(|it| !add(&mut keys, b"b", *it)).unwrap();
+            assert_eq!(keys.fill_percent(), 100);
+            let end = time + keys.wait_ms(b"a");
+            assert!(!add(&mut keys, b"a", end - 1 - tolerance));
+            assert!(add(&mut keys, b"a", end + tolerance));
+        }
+    }
 
     #[test]
     fn a_full_caller_loses_no_answer_early_and_leaves_room_for_others_also_across_snapshots() {

@@ -30,6 +30,12 @@ crate::counters! {
     FAILED_TIMERS = 947, "Service failed timers" => "service_failed_timers";
     /// Memory of the answers that a service keeps for keys.
     KEY_BYTES = 877, "Service bytes kept for keys" => "service_key_bytes";
+    /// How much of its room for idempotency keys the fullest caller uses.
+    KEY_FILL = 888, "Service key fill in percent" => "service_key_fill_percent";
+    /// Rows of the table whose name follows in the label; -1 if the rules in force lack it.
+    TABLE_ROWS = 948, "Table rows";
+    /// Bytes of the numbers and texts in these rows.
+    TABLE_BYTES = 949, "Table bytes";
     /// The number of the last event that the service has emitted.
     FEED_NEWEST = 880, "Feed newest event" => "service_feed_newest_event";
     /// The number of the first event that this member keeps.
