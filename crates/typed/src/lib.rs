@@ -28,6 +28,7 @@ pub use runner::Typed;
 pub use service::{Events, OnTimer, Options, Reports, Service};
 pub use state::State;
 pub use state::data::Data;
+pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
 pub use state::table::Table;
 pub use state::timers::Timers;
 pub use testing::TestService;
@@ -35,5 +36,6 @@ pub use versions::Previous;
 #[doc(hidden)]
 pub use {
     codec::{decode, encode_request},
+    state::indexed::{Entries, Has, Upkeep},
     state::{Field, Part, Stored, Unfit, derived, timers::AnyTimers},
 };

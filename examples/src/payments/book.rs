@@ -1,8 +1,6 @@
 //! The rules of the ledger. `decide` checks a command and changes nothing; `apply` cannot fail.
 
-use std::collections::BTreeMap;
-
-use coracle::typed::{Context, Data, OnTimer, State, Table, Timers};
+use coracle::typed::{Context, Data, Index, IndexedTable, OnTimer, State, Table, Timers};
 use serde::{Deserialize, Serialize};
 
 use super::api::{
@@ -32,14 +30,24 @@ struct Hold {
     payment: Payment,
 }
 
+/// Finds a transfer under both of its accounts, in the order of execution.
+pub struct ByAccount;
+
+impl Index for ByAccount {
+    type Row = Transfer;
+    type Key = (AccountId, usize);
+
+    fn keys(Transfer { sequence, payment, .. }: &Transfer) -> impl IntoIterator<Item = Self::Key> {
+        [(payment.from, *sequence), (payment.to, *sequence)]
+    }
+}
+
 #[derive(Default, State)]
 pub struct Ledger<const RULES: u32 = 2> {
     pub accounts: Table<AccountId, Account>,
-    pub transfers: Table<TransferId, Transfer>,
+    pub transfers: IndexedTable<TransferId, Transfer, ByAccount>,
     holds: Table<HoldId, Hold>,
     expiries: Timers<HoldId>,
-    #[state(rebuild = Self::index)]
-    statements: BTreeMap<(AccountId, usize), TransferId>,
 }
 
 impl<const RULES: u32> OnTimer<HoldId> for Ledger<RULES> {
@@ -139,10 +147,12 @@ impl<const RULES: u32> Ledger<RULES> {
             }
             Read::Statement { account, limit } => {
                 self.account(account)?;
-                let newest = self.statements.range((account, 0)..(account, usize::MAX)).rev();
-                let entries = newest.take(limit.min(LONGEST_STATEMENT).into()).map(|(_, &id)| {
-                    let Transfer { time, payment, .. } = self.transfers[&id].clone();
-                    Entry { id, time, payment }
+                let all = self.transfers.by(ByAccount).range((account, 0)..(account, usize::MAX));
+                let newest = all.rev().take(limit.min(LONGEST_STATEMENT).into());
+                let entries = newest.map(|(&id, it)| Entry {
+                    id,
+                    time: it.time,
+                    payment: it.payment.clone(),
                 });
                 Answer::Statement { entries: entries.collect() }
             }
@@ -152,13 +162,6 @@ impl<const RULES: u32> Ledger<RULES> {
                 open_holds: self.expiries.deadlines().len() as u64,
             },
         })
-    }
-
-    fn index(&self) -> BTreeMap<(AccountId, usize), TransferId> {
-        let sides = self.transfers.iter().flat_map(|(&id, it)| {
-            [((it.payment.from, it.sequence), id), ((it.payment.to, it.sequence), id)]
-        });
-        sides.collect()
     }
 
     fn check(&self, payment: Payment) -> Result<Payment, Refusal> {
@@ -174,8 +177,6 @@ impl<const RULES: u32> Ledger<RULES> {
         let sequence = self.transfers.len();
         self.accounts.update(&payment.from, |it| it.balance -= i64::from(payment.amount));
         self.accounts.update(&payment.to, |it| it.balance += i64::from(payment.amount));
-        self.statements.insert((payment.from, sequence), id);
-        self.statements.insert((payment.to, sequence), id);
         self.transfers.insert(id, Transfer { sequence, time, payment });
     }
 

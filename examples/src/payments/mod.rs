@@ -10,7 +10,7 @@ pub mod v1;
 use coracle::typed::{Context, Events, Previous, QueryContext, Service};
 
 use api::{Answer, Command, Event, Read};
-pub use book::{Account, Ledger, Transfer, WORLD};
+pub use book::{Account, ByAccount, Ledger, Transfer, WORLD};
 
 impl Service for Ledger {
     type Command = Command;

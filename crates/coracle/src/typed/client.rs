@@ -6,6 +6,8 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use wire::numbered::envelope::KEY_WAIT;
+
 use typed::{Codec, Data, Events, Refusal, Reports, Service};
 
 use crate::connection::{PendingAnswer, Received, block_on};
@@ -90,6 +92,16 @@ impl<S: Service> Client<S> {
         command: &S::Command,
     ) -> Result<S::Answer> {
         decode(&self.connection.request_async(&self.encode(Some(key.as_ref()), command)?).await?)
+    }
+
+    /// After [`Refusal::KeysFull`]: how long it takes until this principal has room for a new key.
+    pub fn key_wait(&self) -> Result<Duration> {
+        decode(&self.connection.query(KEY_WAIT)?).map(Duration::from_millis)
+    }
+
+    /// Like [`Client::key_wait`].
+    pub async fn key_wait_async(&self) -> Result<Duration> {
+        decode(&self.connection.query_async(KEY_WAIT).await?).map(Duration::from_millis)
     }
 
     /// Sends a command without waiting for its answer, so that one thread has many in flight.

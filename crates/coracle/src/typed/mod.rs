@@ -31,8 +31,9 @@ pub use client::{Client, ClientError, Pending};
 pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, State};
 pub use typed::{
-    Codec, Context, Data, Events, OnTimer, Options, Previous, QueryContext, Refusal, Reports,
-    Service, State, Table, TestService, Timers, Typed,
+    Codec, Conflict, Context, Data, Events, Index, IndexedTable, Indexes, Lookup, OnTimer, Options,
+    Page, Previous, QueryContext, Refusal, Reports, Service, State, Table, TestService, Timers,
+    Typed,
 };
 #[doc(hidden)]
 pub use typed::{Field, derived};

@@ -21,6 +21,8 @@ use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
+use runtime::{Nanos, Now, Work};
+use wire::numbered::envelope::KEY_WAIT;
 
 use crate::context::Effects;
 use crate::versions::{Version, versions_of};
@@ -29,6 +31,9 @@ use head::Head;
 use releases::Pause;
 use rules::Rules;
 use transaction::Run;
+
+/// How often the sizes of the tables are published.
+const SIZES_INTERVAL: Nanos = Nanos::from_secs(1);
 
 /// A [`Service`] in the form that nodes, containers and the test kit take. A node has at most one.
 pub struct Typed<S> {
@@ -63,6 +68,7 @@ struct Runner {
     to_fail: BTreeSet<i64>,
     propagates_panics: bool,
     has_failed_timers: bool,
+    sizes_due: Option<Nanos>,
     run: Run,
     /// The field of the last restored record; `None` before the head.
     restored: Option<String>,
@@ -120,6 +126,9 @@ impl<S: Service> ClusteredService for Typed<S> {
         let Runner { service, head, .. } = &self.runner;
         if self.runner.is_about_timers(query.message(), || query.principal()) {
             self.runner.list_failed_timers(answer);
+        } else if query.message() == KEY_WAIT {
+            let wait = self.runner.answers.key_wait(query.principal());
+            answer.extend(wait.as_millis().to_string().bytes());
         } else if let Err(it) = service.on_query(query, head.is_activated(), answer) {
             answer.truncate(start);
             answer.extend(it.bytes());
@@ -133,6 +142,15 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, _: &LeadershipTerm) {
         self.runner.on_new_term(cluster);
+    }
+
+    fn do_background_work(&mut self, cluster: &mut Cluster<'_>, now: Now) -> Work {
+        if self.runner.sizes_due.is_none_or(|due| now.mono >= due) {
+            self.runner.sizes_due = Some(now.mono + SIZES_INTERVAL);
+            let fields = self.runner.fields().into_iter();
+            cluster.set_table_sizes(fields.filter_map(|(name, it)| Some((name, it.table_size()?))));
+        }
+        Work::NONE
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
@@ -209,6 +227,7 @@ impl Runner {
             to_fail: BTreeSet::new(),
             propagates_panics: false,
             has_failed_timers: false,
+            sizes_due: None,
             run: Run::default(),
             restored: None,
             shutdown_position: None,

@@ -57,7 +57,7 @@ fn read_back(name: &str, field: &dyn Stored, record: &[u8]) -> Result<Vec<u8>, S
 }
 
 impl Runner {
-    fn fields(&self) -> Vec<(&'static str, &dyn Stored)> {
+    pub(super) fn fields(&self) -> Vec<(&'static str, &dyn Stored)> {
         if self.head.rules > 0 { self.service.fields() } else { Vec::new() }
     }
 

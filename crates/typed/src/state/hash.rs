@@ -38,6 +38,8 @@ struct Walker {
     has_skipped: bool,
     /// About the bytes of all values.
     length: usize,
+    /// See [`Survey::bytes`].
+    bytes: usize,
 }
 
 impl Walker {
@@ -58,12 +60,23 @@ pub(crate) fn hash_of(value: &impl Serialize) -> u64 {
     try_hash_of(value).expect("serde can represent each value of the state")
 }
 
-/// The result of [`hash_of`], and a hash of the names of the fields that a snapshot would have.
-#[inline]
-pub(crate) fn hash_and_names_of(value: &impl Serialize) -> (u64, u64) {
-    let mut walker = Walker::default();
-    value.serialize(&mut walker).expect("serde can represent each value of the state");
-    (walker.hasher.finish(), walker.names)
+/// What one walk over a value finds.
+pub(crate) struct Survey {
+    /// The result of [`hash_of`].
+    pub(crate) state: u64,
+    /// A hash of the names of the fields that a snapshot would have.
+    pub(crate) names: u64,
+    /// The widths of all numbers, and the lengths of all texts and names of variants.
+    pub(crate) bytes: usize,
+}
+
+impl Survey {
+    #[inline]
+    pub(crate) fn of(value: &impl Serialize) -> Self {
+        let mut walker = Walker::default();
+        value.serialize(&mut walker).expect("serde can represent each value of the state");
+        Self { state: walker.hasher.finish(), names: walker.names, bytes: walker.bytes }
+    }
 }
 
 #[inline]
@@ -96,6 +109,7 @@ macro_rules! numbers {
         fn $method(self, $value: $type) -> Done {
             self.hasher = self.hasher.hash($word);
             self.length += size_of::<$type>() $(+ $length)?;
+            self.bytes += [$($length,)? size_of::<$type>()][0];
             Ok(())
         }
     )*};
@@ -135,7 +149,7 @@ impl ser::Serializer for &mut Walker {
         serialize_f64(it: f64) if it.is_nan() { END } else { it.to_bits() };
         serialize_str(it: &str) StateHasher::new().bytes(it.as_bytes()).finish(), it.len();
         serialize_bytes(it: &[u8]) StateHasher::new().bytes(it).finish(), it.len();
-        serialize_unit_struct(_name: Name) 0;
+        serialize_unit_struct(_name: Name) 0, 0;
     }
 
     openings! {
@@ -157,7 +171,7 @@ impl ser::Serializer for &mut Walker {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Done {
-        (1, value).serialize(self)
+        (1_u8, value).serialize(self)
     }
 
     fn serialize_unit_variant(self, _: Name, _: u32, variant: Name) -> Done {
@@ -200,7 +214,9 @@ macro_rules! compounds {
 
             #[inline]
             fn end(self) -> Done {
-                END.serialize(self)
+                self.hasher = self.hasher.hash(END);
+                self.length += size_of_val(&END);
+                Ok(())
             }
         }
     )*};

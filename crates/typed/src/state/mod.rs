@@ -3,14 +3,18 @@
 pub(crate) mod data;
 pub mod derived;
 pub(crate) mod hash;
+pub(crate) mod indexed;
 mod loss;
 mod pack;
+mod packing;
 mod reader;
 mod record;
 pub(crate) mod table;
 pub(crate) mod timers;
 
 use std::any::Any;
+
+use cluster_service::managed::TableSize;
 
 use crate::{Context, Data, codec};
 use record::{Cursor, append};
@@ -72,6 +76,11 @@ pub trait Stored: Any {
 
     /// Whether this is an empty table, list, map or text, or `None`.
     fn is_empty_value(&self) -> bool;
+
+    /// `None` for a plain value, whose size would take time.
+    fn table_size(&self) -> Option<TableSize> {
+        None
+    }
 
     /// The records after `last`, or at least one if that is empty. None is empty.
     fn records_after(&self, last: &[u8]) -> Records<'_>;
@@ -149,7 +158,7 @@ impl<T: Data> Stored for T {
     }
 
     fn names_hash(&self) -> u64 {
-        hash::hash_and_names_of(self).1
+        hash::Survey::of(self).names
     }
 
     fn is_empty_value(&self) -> bool {

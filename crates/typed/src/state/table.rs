@@ -8,8 +8,11 @@ use std::collections::btree_map::{self, BTreeMap, Entry};
 use std::fmt;
 use std::ops::{Bound, Deref};
 
-use super::hash::{Variants, hash_and_names_of, hash_of};
+use cluster_service::managed::TableSize;
+
+use super::hash::{Survey, Variants, hash_of};
 use super::pack::{self, Head};
+use super::packing::pack_end;
 use super::record::{Cursor, append, encoded, is_same};
 use super::{Part, Records, Saved, Stored, Unfit, swap};
 use crate::Data;
@@ -61,10 +64,23 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         K: Borrow<Q>,
         Q: Ord + ?Sized,
     {
+        self.update_row(key, |_, value| change(value))
+    }
+
+    #[inline]
+    pub(super) fn update_row<Q, R>(
+        &mut self,
+        key: &Q,
+        change: impl FnOnce(&K, &mut V) -> R,
+    ) -> Option<R>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ?Sized,
+    {
         let bound = Bound::Included(key);
         let (key, value) = self.rows.range_mut::<Q, _>((bound, bound)).next()?;
         Journal::note(&mut self.journal, key, Some(value));
-        Some(self.sum.update(Hashes::of_key(key), value, change))
+        Some(self.sum.update(Hashes::of_key(key), value, |value| change(key, value)))
     }
 
     /// Like [`Table::update`], but first adds a missing row.
@@ -93,9 +109,15 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (key, value) = self.rows.remove_entry(key)?;
-        self.on_removed(&key, &value);
-        Some(value)
+        self.remove_row(key).map(|(_, value)| value)
+    }
+
+    #[inline]
+    pub(super) fn remove_row<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<(K, V)>
+    where
+        K: Borrow<Q>,
+    {
+        self.rows.remove_entry(key).inspect(|(key, value)| self.on_removed(key, value))
     }
 
     /// Removes the row with the lowest key.
@@ -141,6 +163,7 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
             Entry::Vacant(row) => {
                 self.sum.add(Hashes::of_key(row.key()), &value);
                 row.insert(value);
+                pack_end(&mut self.rows);
                 Ok(())
             }
             Entry::Occupied(row) => Err(Unfit::new(in_row(row.key(), "two rows get this key"))),
@@ -162,13 +185,15 @@ struct Hashes {
     state: u64,
     variants: u64,
     names: u64,
+    /// The walk for the hashes also finds the size.
+    bytes: usize,
 }
 
 impl Hashes {
     #[inline]
     fn of_key(key: &impl Data) -> Self {
-        let (state, names) = hash_and_names_of(key);
-        Self { state, variants: Variants::of(key), names }
+        let Survey { state, names, bytes } = Survey::of(key);
+        Self { state, variants: Variants::of(key), names, bytes }
     }
 
     #[inline]
@@ -177,8 +202,9 @@ impl Hashes {
             (0, 0) => 0,
             both => hash_of(&(key.state, both)),
         };
-        let (state, names) = hash_and_names_of(&(key.state, value));
-        Self { state, variants, names: names.wrapping_add(key.names.rotate_left(1)) }
+        let Survey { state, names, bytes } = Survey::of(&(key.state, value));
+        let bytes = bytes - size_of_val(&key.state) + key.bytes;
+        Self { state, variants, names: names.wrapping_add(key.names.rotate_left(1)), bytes }
     }
 
     #[inline]
@@ -187,6 +213,7 @@ impl Hashes {
         self.state = self.state.wrapping_add(row.state);
         self.variants = self.variants.wrapping_add(row.variants);
         self.names = self.names.wrapping_add(row.names);
+        self.bytes = self.bytes.wrapping_add(row.bytes);
     }
 
     #[inline]
@@ -195,6 +222,7 @@ impl Hashes {
         self.state = self.state.wrapping_sub(row.state);
         self.variants = self.variants.wrapping_sub(row.variants);
         self.names = self.names.wrapping_sub(row.names);
+        self.bytes = self.bytes.wrapping_sub(row.bytes);
     }
 
     #[inline]
@@ -322,7 +350,7 @@ fn last_key(record: &[u8]) -> Option<&[u8]> {
     pack::items(pack::items(record)?.last()?)?.first().copied()
 }
 
-fn in_row(key: &impl serde::Serialize, cause: &str) -> String {
+pub(super) fn in_row(key: &impl serde::Serialize, cause: &str) -> String {
     format!("row {:.KEY_TEXT_LENGTH_MAX$}: {cause}", text(key))
 }
 
@@ -357,6 +385,10 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
 
     fn is_empty_value(&self) -> bool {
         self.rows.is_empty()
+    }
+
+    fn table_size(&self) -> Option<TableSize> {
+        Some(TableSize::new(self.rows.len(), self.sum.bytes))
     }
 
     fn records_after(&self, last: &[u8]) -> Records<'_> {
@@ -461,6 +493,14 @@ mod tests {
     use runtime::random::Rng;
 
     use super::*;
+
+    #[test]
+    fn the_size_is_that_of_numbers_and_texts() {
+        let mut table = Table::from_iter([(1_u32, (7_u64, "abc".to_string())), Default::default()]);
+        table.update(&1, |it| it.1.push('d'));
+        table.remove(&0);
+        assert_eq!(table.table_size(), Some(TableSize::new(1, 4 + 8 + 4)));
+    }
 
     #[test]
     fn rows_and_hash_survive_a_snapshot_that_pauses_after_each_record() {

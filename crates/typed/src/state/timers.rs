@@ -3,6 +3,8 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 
+use cluster_service::managed::TableSize;
+
 use super::table::{KEY_TEXT_LENGTH_MAX, read_rows, rows_of};
 use super::{Handler, Part, Records, Saved, Stored, Unfit, swap};
 use crate::codec::text;
@@ -151,6 +153,10 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
 
     fn is_empty_value(&self) -> bool {
         self.deadlines.is_empty()
+    }
+
+    fn table_size(&self) -> Option<TableSize> {
+        self.deadlines.table_size()
     }
 
     fn records_after(&self, last: &[u8]) -> Records<'_> {

@@ -3,6 +3,7 @@
 mod declarations;
 mod edits;
 mod events;
+mod indexes;
 mod shapes;
 mod snapshots;
 mod transactions;

@@ -2,13 +2,16 @@
 //! address, and in the commands for which they charge a fee.
 
 use std::cell::RefCell;
+use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use cluster_service::StateHasher;
 use derive::{Data, State};
 use serde::{Deserialize, Serialize};
-use typed::{Context, Events, OnTimer, Options, Previous, QueryContext, Service, Table, Timers};
+use typed::{
+    Context, Events, Index, IndexedTable, OnTimer, Options, Previous, QueryContext, Service, Timers,
+};
 
 use super::program::Program;
 
@@ -265,9 +268,21 @@ impl Address for Failing {
     }
 }
 
+/// Has only the orders that are held.
+struct ByDeadline<A>(PhantomData<A>);
+
+impl<A: Address> Index for ByDeadline<A> {
+    type Row = Order<A>;
+    type Key = i64;
+
+    fn keys(order: &Order<A>) -> impl IntoIterator<Item = i64> {
+        order.held_until
+    }
+}
+
 #[derive(State)]
 pub(super) struct Shop<A: Address> {
-    orders: Table<u8, Order<A>>,
+    orders: IndexedTable<u8, Order<A>, ByDeadline<A>>,
     holds: Timers<u8>,
     reminders: Timers<u64>,
     /// Grows and shrinks, so that a checkpoint serves one handler or several.
@@ -280,7 +295,7 @@ pub(super) struct Shop<A: Address> {
 
 impl<A: Address> Default for Shop<A> {
     fn default() -> Self {
-        let orders = Table::from_iter([(0, Order::new(1))]);
+        let orders = IndexedTable::from_iter([(0, Order::new(1))]);
         let (holds, reminders, recent) = Default::default();
         Self { orders, holds, reminders, recent, fees: 0, steps: 0, history: 0 }
     }
@@ -292,7 +307,7 @@ impl<A: Address> Shop<A> {
         let hasher = self.recent.iter().fold(hasher, |hasher, it| hasher.hash(*it));
         let hasher = (self.orders.iter())
             .fold(hasher, |hasher, (&seat, order)| order.add_to(hasher.word(seat.into())));
-        let holds = self.orders.values().filter(|order| order.held_until.is_some()).count();
+        let holds = self.orders.by(ByDeadline::<A>(PhantomData)).range(..).count();
         Mark { step: self.steps, digest: hasher.finish(), holds }
     }
 
