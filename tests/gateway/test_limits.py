@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from httpx import Response
 from lab import UPGRADE, Lab, http, metric, raw, until
 from test_calls import bearer, write_tokens
 from websockets.exceptions import ConnectionClosed, InvalidStatus
@@ -125,3 +126,20 @@ def test_origins(lab: Lab) -> None:
         connect(f"ws{url[4:]}/socket", origin=Origin("https://c.test"), proxy=None),
     ):
         pass
+
+
+def test_full_keys_name_the_wait(lab: Lab) -> None:
+    lab.cluster("hello")
+    url, leader = lab.gateway(), lab.leader()
+    for limit in ["key_bytes=1k", "key_time=8s"]:
+        lab.coracle("limits", f"{leader}.toml", "--set", limit)
+
+    def post(key: int) -> Response:
+        return http.post(f"{url}/request", json="world", headers={"Idempotency-Key": str(key)})
+
+    refusal = next(it for it in map(post, range(20)) if not it.is_success)
+    wait = int(refusal.headers["Retry-After"])
+    assert refusal.status_code == 429 and 1 < wait <= 9 and f"in {wait} s" in refusal.text
+    until(lambda: metric(lab.monitors[leader], "service_key_fill_percent") == 100)
+    time.sleep(wait)
+    assert post(20).is_success

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 use typed::Refusal;
-use wire::numbered::envelope::{Envelope, NO_GATEWAY};
+use wire::numbered::envelope::{Envelope, KEY_WAIT, NO_GATEWAY};
 
 use super::access::Caller;
 use super::budget::Lease;
@@ -18,6 +19,8 @@ use crate::connection::PendingAnswer;
 
 /// Each call leases at least this, so that a short answer always has room.
 const CALL_BYTES_MIN: usize = 1 << 10;
+/// A refusal is delayed for at most this long, in order to name the wait.
+const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The place of one call in its caller's quota and memory.
 pub(super) struct Room {
@@ -46,6 +49,7 @@ enum Pending {
 /// A call that waits for its answer.
 pub(super) struct Call {
     pending: Pending,
+    caller: Arc<str>,
     began: Instant,
     pub(super) is_typed: bool,
     /// Whether the service reserves the texts of refusals.
@@ -138,7 +142,7 @@ impl Shared {
             }
         };
         let (is_typed, has_refusals) = (link.traits.is_typed, link.traits.accepts_callers);
-        Ok(Call { pending, began, is_typed, has_refusals, room })
+        Ok(Call { pending, caller: Arc::clone(&caller.name), began, is_typed, has_refusals, room })
     }
 
     /// The answer, and the memory for it. Nothing tells its length earlier, so it may find no room.
@@ -179,11 +183,29 @@ impl Shared {
         };
         let status = match refusal {
             Refusal::KeyReused => 422,
-            Refusal::KeysFull => 429,
+            Refusal::KeysFull => return Err(Box::pin(self.keys_full(call)).await),
             _ if !call.is_typed => return Ok(answer),
             Refusal::Invalid => 400,
             _ => 500,
         };
         Err(Problem::new(status, refusal.to_string()))
+    }
+
+    /// The refusal is state, so its text cannot name the wait. A query asks for that. If the
+    /// service does not tell, no time is promised.
+    async fn keys_full(&self, call: &mut Call) -> Problem {
+        call.room.turn = None;
+        let deadline = (call.began + self.timeout).min(Instant::now() + KEY_WAIT_TIMEOUT);
+        let ask = async {
+            let link = self.link(deadline).await.ok().filter(|it| it.traits.is_typed)?;
+            let query = Envelope { caller: call.caller.as_bytes(), key: &[], payload: KEY_WAIT };
+            let query = query.encode()?;
+            let answer = call.room.quota.query(link.connection.query_async(&query)).await.ok()?;
+            str::from_utf8(&answer).ok()?.parse::<u64>().ok()
+        };
+        let wait_ms = timeout_at(deadline, ask).await.ok().flatten();
+        let retry_after = wait_ms.map(|it| it.div_ceil(1000).max(1));
+        let wait = retry_after.map(|it| format!("; there is room in {it} s")).unwrap_or_default();
+        Problem { retry_after, ..Problem::new(429, format!("{}{wait}", Refusal::KeysFull)) }
     }
 }

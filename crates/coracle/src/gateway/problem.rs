@@ -7,11 +7,17 @@ use crate::{ConnectionError, FeedError};
 pub(super) struct Problem {
     pub(super) status: u16,
     pub(super) detail: String,
+    /// After how many seconds a repetition may succeed.
+    pub(super) retry_after: Option<u64>,
 }
 
 impl Problem {
     pub(super) fn new(status: u16, detail: impl Into<String>) -> Self {
-        Self { status, detail: detail.into() }
+        Self {
+            status,
+            detail: detail.into(),
+            retry_after: matches!(status, 429 | 503).then_some(1),
+        }
     }
 
     /// One line.

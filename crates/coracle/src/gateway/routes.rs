@@ -28,13 +28,16 @@ pub(super) async fn respond(peer: &Arc<Peer>, mut request: Request) -> Response 
         Ok(origin) => (route(peer, &mut request).await, origin),
         Err(problem) => (Err(problem), None),
     };
+    let retry_after = result.as_ref().err().and_then(|it| it.retry_after);
     let mut response =
         result.unwrap_or_else(|it| whole(it.status, "application/problem+json", it.json()));
     match response.status().as_u16() {
         401 => set(&mut response, header::WWW_AUTHENTICATE, "Bearer"),
         405 => set(&mut response, header::ALLOW, methods(request.uri().path()).unwrap_or("")),
-        429 | 503 => set(&mut response, header::RETRY_AFTER, "1"),
         _ => {}
+    }
+    if let Some(seconds) = retry_after {
+        response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
     }
     if peer.is_surplus() {
         set(&mut response, header::CONNECTION, "close");
