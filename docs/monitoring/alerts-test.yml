@@ -114,6 +114,19 @@ tests:
           - {labels: '{alertname="CoracleKeyExpiring", instance="29 days"}', value: 1}
           - {labels: '{alertname="CoracleKeyFileInvalid", instance="cut"}', value: 1}
           - {labels: '{alertname="CoraclePeersRefused", instance="always"}', value: 1}
+  - name: memory and keys are reported before they are full
+    interval: 1m
+    input_series:
+      - {series: 'coracle_memory_used_bytes{instance="member"}', values: 79 79 85x3}
+      - {series: 'coracle_memory_limit_bytes{instance="member"}', values: 100x5}
+      - {series: 'coracle_service_key_fill_percent{instance="member"}', values: 79 79 85x3}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"CoracleMemoryLow|CoracleKeysFilling"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count(ALERTS{alertname=~"CoracleMemoryLow|CoracleKeysFilling", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{}', value: 2}]
   - name: a panic is reported for a while, and its timer until it is set again
     interval: 1m
     input_series:

@@ -141,6 +141,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of the other members"
+      - alert: CoracleMemoryLow
+        expr: coracle_memory_used_bytes / coracle_memory_limit_bytes >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+      - alert: CoracleKeysFilling
+        expr: max by (cluster_id, service_id) (coracle_service_key_fill_percent) >= 80
+        labels: {severity: warning}
+        annotations:
+          summary: "A caller of cluster {{ $labels.cluster_id }} runs out of room for idempotency keys"
       - alert: CoracleHandlersFail
         # The series begins with the first failure, which `increase` does not see.
         expr: >-

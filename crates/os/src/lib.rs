@@ -27,6 +27,8 @@ pub mod files;
 mod folios;
 mod heap;
 pub mod interfaces;
+#[doc(hidden)]
+pub mod memory_use;
 mod mmap;
 pub mod permissions;
 pub mod process;

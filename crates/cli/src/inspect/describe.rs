@@ -4,6 +4,7 @@
 mod backup;
 mod feed;
 mod remote;
+mod sizes;
 mod snapshot_join;
 
 use std::fmt::{self, Write as _};
@@ -319,7 +320,7 @@ fn health(status: &Status) -> String {
     for stall in status.stalls.iter().filter(|stall| !summary.contains(&stall.text)) {
         text += &format!("stall      {}\n", stall.text);
     }
-    text + &feed::describe(status)
+    text + &feed::describe(status) + &sizes::describe(status)
 }
 
 /// Lists all entries of `recording.log`, also invalid ones. Does not create or repair the file.

@@ -35,6 +35,12 @@ fn send_keys(client: &Shop, round: u32) -> usize {
 fn change_limits(members: &mut Members, client: &Shop) {
     let executed = send_keys(client, 0);
     assert!((1..20).contains(&executed), "{executed}");
+    assert!((3500..=3600).contains(&client.key_wait().unwrap().as_secs()));
+    let lines = [&format!("table      orders: {executed} rows"), "\nmemory     ", "uses 100 %"];
+    until(|| {
+        members.tool("describe node0").is_ok_and(|it| lines.iter().all(|line| it.contains(line)))
+    });
+    until(|| members.log(0).contains("KEYS_FILLING"));
     assert!(members.remotely("limits").unwrap().starts_with("key_bytes=2k\nkey_time=1h\n"));
     let nonsense = members.remotely("limits --set key_bytes=0").unwrap_err();
     assert!(nonsense.contains("key_bytes=0") && nonsense.contains("from 1k"), "{nonsense}");

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::failures::FailureReporter;
 use super::health::is_in_state;
+use super::sizes::SizeReporter;
 use super::status::{ConsensusStatus, Phase, Status};
 use crate::inspect::cluster_control::state_name;
 use maintenance::JoinReporter;
@@ -107,6 +108,7 @@ pub(super) struct EventDetector {
     member: Option<MemberHistory>,
     joins: JoinReporter,
     failures: FailureReporter,
+    sizes: SizeReporter,
 }
 
 /// What the detector remembers about one run of a member.
@@ -162,6 +164,8 @@ impl EventDetector {
         }
         let failures = self.failures.on_status(status);
         changes.extend(failures.map(|text| (Level::Warning, "HANDLER_FAILED", text)));
+        let sizes = self.sizes.on_status(status).into_iter();
+        changes.extend(sizes.map(|(name, text)| (Level::Warning, name, text)));
         changes
             .into_iter()
             .map(|(level, name, text)| Event::new(status, level, name, text))

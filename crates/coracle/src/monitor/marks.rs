@@ -203,6 +203,15 @@ pub fn cluster_mark_files(cluster: &Path, services: &Path) -> io::Result<Vec<Pat
     Ok(paths)
 }
 
+/// The process id and the start time in the mark file of a consensus module or a service.
+pub(super) fn process_of(path: &Path) -> Option<(i64, i64)> {
+    use wire::cluster::mark::MarkFileHeader;
+
+    let bytes = read_only::read(path, ERROR_LOG_OFFSET as u64).ok()?;
+    let bytes = wire::mark::with_header_of::<MarkFileHeader<'_>>(bytes);
+    MarkFileHeader::decode(&bytes).ok().map(|header| (header.pid, header.start_timestamp))
+}
+
 /// The first line of the error that the owner of a mark file has recorded last.
 pub(super) fn last_error(mark: &MarkFile) -> Option<String> {
     let errors = errors_in_mark_file(&mark.path).ok()?;

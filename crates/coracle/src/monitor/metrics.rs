@@ -67,7 +67,30 @@ pub(super) fn render(sample: &Sample, losses: &[LossRecord]) -> String {
             metrics.add_section(table::service::COUNTERS, labels, counters, &key);
         }
     }
+    add_sizes(&mut metrics, status);
     metrics.families.into_values().collect()
+}
+
+fn add_sizes(metrics: &mut Metrics, status: &Status) {
+    // A standby has neither id.
+    let member = status.member.as_ref();
+    let ids = [member.map(|it| it.cluster_id), member.and_then(|it| it.member_id)];
+    let ids = ids.map(|id| id.map(|it| it.to_string()).unwrap_or_default());
+    let labels: Labels<'_> = &[("cluster_id", &ids[0]), ("member_id", &ids[1])];
+    for table in &status.tables {
+        let labels =
+            &[labels, &[("service_id", &table.service_id), ("table", &table.name)]].concat();
+        let help = "Rows of a table or a set of timers.";
+        metrics.add("service_table_rows", help, labels, table.row_count);
+        let help = "Numbers and texts in the rows of a table. In memory they take more.";
+        metrics.add("service_table_bytes", help, labels, table.bytes);
+    }
+    if let Some(memory) = &status.memory {
+        let help = "The limit on memory that leaves the least room: of host, cgroup or `ulimit`.";
+        metrics.add("memory_limit_bytes", help, labels, memory.limit_bytes);
+        let help = "What counts against that limit, without cached files.";
+        metrics.add("memory_used_bytes", help, labels, memory.used_bytes);
+    }
 }
 
 fn add_backup(metrics: &mut Metrics, backup: &BackupStatus) {
@@ -362,6 +385,8 @@ mod tests {
                 ..BackupStatus::default()
             }),
             stalls: vec![Stall { is_own: true, duration_ms: Some(0), ..Stall::default() }],
+            tables: vec![Default::default()],
+            memory: Some(Default::default()),
             ..Status::default()
         };
         (status.driver.is_running, status.driver.free_bytes) = (true, free_bytes);

@@ -29,6 +29,7 @@ mod options;
 mod peers;
 mod place;
 mod routes;
+mod sizes;
 mod status;
 mod streams;
 
@@ -52,8 +53,8 @@ pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;
 pub use status::{
     ArchiveStatus, BackupStatus, ClusterState, CommitLatency, Condition, ConsensusStatus,
-    DriverStatus, EncryptionStatus, FeedStatus, Follower, Join, MemberStatus, Peer, Phase,
-    Progress, ServiceState, ServiceStatus, Stall, Status, Summary,
+    DriverStatus, EncryptionStatus, FeedStatus, Follower, Join, MemberStatus, MemoryStatus, Peer,
+    Phase, Progress, ServiceState, ServiceStatus, Stall, Status, Summary, TableStatus,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
 

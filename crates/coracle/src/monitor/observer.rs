@@ -23,6 +23,7 @@ use super::marks::{LIVENESS_TIMEOUT_MS, MarkFile, last_error};
 use super::member::{MemberCounters, snapshot_position};
 use super::peers::Peers;
 use super::place::Place;
+use super::sizes::MemoryReader;
 use super::status::EncryptionStatus;
 use super::status::{ArchiveStatus, BackupStatus, DriverStatus, MemberStatus, Status};
 use crate::inspect::directory::DriverDirectory;
@@ -41,6 +42,7 @@ pub struct Observer {
     driver: Option<(Arc<DriverDirectory>, u64)>,
     peers: Peers,
     history: History,
+    memory: MemoryReader,
     /// The counters of the last sample that [`Observer::member_state_values`] reads.
     state_counters: Vec<CounterId>,
 }
@@ -85,6 +87,7 @@ impl Observer {
             driver: None,
             peers: Peers::default(),
             history: History::default(),
+            memory: MemoryReader::default(),
             state_counters: Vec::new(),
         }
     }
@@ -135,6 +138,9 @@ impl Observer {
             status.feeds = super::feed::read(&counters, cluster_id);
             [status.failed_handler_count, status.failed_timer_count] =
                 super::failures::read(&counters, cluster_id);
+            super::sizes::read(&counters, cluster_id, &mut status);
+            let directory = self.place.cluster_directory.as_deref();
+            status.memory = directory.and_then(|it| self.memory.read(it, now));
         }
         judge(&mut status, problems.into_iter().next(), &self.history);
         self.state_counters = state_counters(&counters);

@@ -48,6 +48,15 @@ pub struct Status {
     /// The timers among them, and earlier ones, that wait to be set again.
     #[serde(default)]
     pub failed_timer_count: i64,
+    /// The tables and sets of timers of a typed service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tables: Vec<TableStatus>,
+    /// How much of its room for idempotency keys the fullest caller uses.
+    #[serde(default)]
+    pub key_fill_percent: u64,
+    /// `None` if no process of a member or backup can be seen from here.
+    #[serde(default)]
+    pub memory: Option<MemoryStatus>,
 }
 
 impl Status {
@@ -66,6 +75,41 @@ impl Status {
         });
         let backup = self.backup.iter().map(|backup| backup.error_count);
         archive.chain(member).chain(backup).fold(self.driver.error_count, i64::saturating_add)
+    }
+}
+
+/// The size of a field of a typed service, as it was within the last second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableStatus {
+    pub service_id: i32,
+    pub name: String,
+    pub row_count: u64,
+    /// The numbers and texts in the rows. In memory they take more.
+    pub bytes: u64,
+}
+
+/// The limit on memory that leaves the processes of a member the least room.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemoryStatus {
+    /// `host`, `cgroup`, `ulimit -d` or `ulimit -v`.
+    pub limited_by: String,
+    /// What counts against the limit, without cached files.
+    pub used_bytes: u64,
+    pub limit_bytes: u64,
+}
+
+impl MemoryStatus {
+    pub(super) fn percent(&self) -> u64 {
+        self.used_bytes.saturating_mul(100) / self.limit_bytes.max(1)
+    }
+}
+
+impl std::fmt::Display for MemoryStatus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (used, limit) = (self.used_bytes >> 20, self.limit_bytes >> 20);
+        write!(f, "{used} of {limit} MiB ({} %), limited by {}", self.percent(), self.limited_by)
     }
 }
 

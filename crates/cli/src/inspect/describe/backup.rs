@@ -14,7 +14,8 @@ pub(super) fn description(place: &Place, status: &Status) -> Result<String, Fail
     if backup.is_running {
         text += &progress(&backup);
     }
-    text += &(super::feed::describe(status) + &super::archive_description(status));
+    text += &(super::feed::describe(status) + &super::sizes::describe(status));
+    text += &super::archive_description(status);
     if let Some(cluster) = &place.cluster_directory {
         text += &format!("cluster    {}\n", cluster.display());
         if let Some(archive) = place.archive_directory.as_ref().filter(|_| !backup.is_running) {

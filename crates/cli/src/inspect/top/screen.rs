@@ -12,6 +12,8 @@ use crate::terminal::table::{UNKNOWN, bytes, table};
 
 /// A follower that has sent the leader nothing for this many milliseconds is shown as silent.
 const SILENCE_MS: i64 = 3_000;
+/// The screen has room for this many tables. `coracle describe` lists all.
+const TABLE_COUNT_MAX: usize = 5;
 
 /// The last two statuses of a place, from which rates are computed. A place is a directory, a
 /// configuration file or a monitor's address that the user has given.
@@ -69,7 +71,8 @@ pub(super) fn render(readings: &[Reading], now_ms: i64) -> String {
         Some(printable(&format!("{}: {problem}", reading.place)) + "\n")
     });
     let title = title + &cluster_lines(readings);
-    let parts = [title, members_table(readings), places_table(readings), problems.collect()];
+    let (members, places) = (members_table(readings), places_table(readings));
+    let parts = [title, members, places, sizes(readings), problems.collect()];
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
@@ -96,6 +99,31 @@ fn cluster_lines(readings: &[Reading]) -> String {
         clusters.insert(cluster_id, text.collect::<String>());
     }
     clusters.into_values().collect()
+}
+
+/// The largest tables, and the memory of the place that has the least room.
+fn sizes(readings: &[Reading]) -> String {
+    let mut tables = BTreeMap::new();
+    for Reading { current, .. } in readings {
+        let Some(member) = &current.member else { continue };
+        let is_leader = current.consensus().is_some_and(|it| it.is_leader);
+        if is_leader || tables.get(&member.cluster_id).is_none_or(|it: &&Vec<_>| it.is_empty()) {
+            tables.insert(member.cluster_id, &current.tables);
+        }
+    }
+    let mut tables: Vec<_> =
+        tables.iter().flat_map(|(id, all)| all.iter().map(move |it| (id, it))).collect();
+    tables.sort_by_key(|(_, it)| std::cmp::Reverse(it.bytes));
+    let rows = tables.iter().take(TABLE_COUNT_MAX).map(|(id, it)| {
+        let count = group_digits(it.row_count.cast_signed());
+        [id.to_string(), printable(&it.name), count, bytes(it.bytes as f64)]
+    });
+    let columns = [("CLUSTER", Right), ("TABLE", Left), ("ROWS", Right), ("DATA", Right)];
+    let mut text = if tables.is_empty() { String::new() } else { table(columns, rows) };
+    let memories = readings.iter().filter_map(|it| Some((&it.place, it.current.memory.as_ref()?)));
+    let fullest = memories.min_by_key(|(_, it)| it.limit_bytes.saturating_sub(it.used_bytes));
+    text.extend(fullest.map(|(place, it)| printable(&format!("memory of {place}: {it}")) + "\n"));
+    text
 }
 
 fn cell<T>(value: Option<T>, format: impl FnOnce(T) -> String) -> String {

@@ -1,0 +1,22 @@
+//! The lines of `coracle describe` about the size of the state.
+
+use coracle::monitor::Status;
+
+use crate::inspect::stat::group_digits;
+use crate::terminal::output::printable;
+use crate::terminal::table::bytes;
+
+pub(super) fn describe(status: &Status) -> String {
+    let mut lines = Vec::from_iter(status.memory.iter().map(|it| format!("memory     {it}")));
+    for table in &status.tables {
+        let (rows, bytes) =
+            (group_digits(table.row_count.cast_signed()), bytes(table.bytes as f64));
+        lines.push(format!("table      {}: {rows} rows, {bytes}", table.name));
+    }
+    if let percent @ 1.. = status.key_fill_percent {
+        lines.push(format!(
+            "callers    the fullest uses {percent} % of its room for idempotency keys"
+        ));
+    }
+    lines.iter().map(|line| printable(line) + "\n").collect()
+}
