@@ -16,7 +16,10 @@ use sim::World;
 use sim::crash::SECTOR;
 use wire::cluster::feed::{self, Mark};
 use wire::counters::CounterTypeId;
-use wire::frame::{DATA_HEADER_LENGTH, FLAGS_OFFSET, RESERVED_VALUE_OFFSET};
+use wire::frame::{
+    DATA_HEADER_LENGTH, FLAGS_OFFSET, FrameType, RESERVED_VALUE_OFFSET, SESSION_ID_OFFSET,
+    STREAM_ID_OFFSET, TYPE_OFFSET,
+};
 
 use super::Failure;
 use super::disk_faults::MEMBER_DIRECTORIES;
@@ -99,12 +102,16 @@ fn draw_piece_of(pieces: &Pieces, whole: &Whole, rng: &mut Rng) -> Option<PieceI
 }
 
 /// Whether this is damage that docs/internals/archive-files.md lists under "What is not detected":
-/// zeros, or a change of only the flags, the reserved value or the lowest bits of the length.
+/// zeros, or a change of only the flags, the reserved value, the lowest bits of the length, or the
+/// session id of padding.
 fn needs_header_checksum(Scar { id, piece, damaged }: &Scar) -> bool {
     let changes = || (0..damaged.len()).filter(|&at| damaged[at] != piece.bytes[at]);
     let is_unchecked = |at| match at {
         0 => usize::from(damaged[0] ^ piece.bytes[0]) < ALIGNMENT,
         FLAGS_OFFSET | RESERVED_VALUE_OFFSET..DATA_HEADER_LENGTH => true,
+        SESSION_ID_OFFSET..STREAM_ID_OFFSET => {
+            piece.bytes[TYPE_OFFSET..].starts_with(&FrameType::PADDING.0.to_le_bytes())
+        }
         _ => false,
     };
     let bits: u32 = changes().map(|at| (damaged[at] ^ piece.bytes[at]).count_ones()).sum();
