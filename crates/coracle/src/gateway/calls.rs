@@ -21,6 +21,8 @@ use crate::connection::PendingAnswer;
 const CALL_BYTES_MIN: usize = 1 << 10;
 /// A refusal is delayed for at most this long, in order to name the wait.
 const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Stands in for a wait that the service does not tell, because callers rely on `Retry-After`.
+const UNKNOWN_KEY_WAIT_SECONDS: u64 = 60;
 
 /// The place of one call in its caller's quota and memory.
 pub(super) struct Room {
@@ -191,8 +193,7 @@ impl Shared {
         Err(Problem::new(status, refusal.to_string()))
     }
 
-    /// The refusal is state, so its text cannot name the wait. A query asks for that. If the
-    /// service does not tell, no time is promised.
+    /// The refusal is state, so its text cannot name the wait. A query asks for that.
     async fn keys_full(&self, call: &mut Call) -> Problem {
         call.room.turn = None;
         let deadline = (call.began + self.timeout).min(Instant::now() + KEY_WAIT_TIMEOUT);
@@ -206,6 +207,7 @@ impl Shared {
         let wait_ms = timeout_at(deadline, ask).await.ok().flatten();
         let retry_after = wait_ms.map(|it| it.div_ceil(1000).max(1));
         let wait = retry_after.map(|it| format!("; there is room in {it} s")).unwrap_or_default();
+        let retry_after = retry_after.or(Some(UNKNOWN_KEY_WAIT_SECONDS));
         Problem { retry_after, ..Problem::new(429, format!("{}{wait}", Refusal::KeysFull)) }
     }
 }
