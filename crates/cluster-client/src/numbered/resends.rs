@@ -34,6 +34,12 @@ impl Messages for Numbered {
         }
         let is_overdue =
             self.next_deadline() <= now && !matches!(self.stage, Stage::Opening { .. });
+        if is_overdue && self.resends.doublings > 0 && self.too_long.is_empty() {
+            // Copies of the whole window would pile up in front of other clients' messages. The
+            // answer to the oldest message shows when a repetition of the rest is of use.
+            let later = self.entries.iter_mut().take(self.sent_count).skip(1);
+            later.for_each(|entry| entry.sent_at = now);
+        }
         let sent = self.poll_send(now, offer);
         if is_overdue && self.next_deadline() > now {
             self.resends.doublings = DOUBLINGS_MAX.min(self.resends.doublings + 1);
@@ -41,5 +47,32 @@ impl Messages for Numbered {
             self.postpone_resends(now + Nanos(interval));
         }
         Work::done(sent).due(self.next_deadline())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::numbered::EpochOpened;
+
+    use super::*;
+
+    #[test]
+    fn the_window_is_repeated_once_and_then_only_its_oldest_message_until_that_is_answered() {
+        let mut numbered = Numbered::new(7, 64, Nanos(100));
+        let opened =
+            EpochOpened { client: 7, current: 0, epoch: 1, first: 1, earlier: 0, executed: 0 };
+        numbered.on_message(&opened.encode());
+        (0..5).for_each(|_| assert!(numbered.submit(b"a").is_ok()));
+        let sent = |numbered: &mut Numbered, now| {
+            let mut count = 0;
+            let _ = numbered.send_due(Nanos(now), |_| {
+                count += 1;
+                true
+            });
+            count
+        };
+        assert_eq!([0, 100, 300, 700, 1_100].map(|now| sent(&mut numbered, now)), [5, 5, 1, 1, 1]);
+        numbered.on_executed(1, b"");
+        assert_eq!([1_110, 1_210].map(|now| sent(&mut numbered, now)), [0, 4]);
     }
 }
