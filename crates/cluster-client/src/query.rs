@@ -31,7 +31,7 @@ use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::Ingress;
 use crate::transport::Transport;
 use member::{ConnectContext, Member};
-use open::{Attempt, OpenQuery};
+use open::{Attempt, OpenQuery, attempt_timeout};
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 256;
@@ -40,9 +40,6 @@ const CHECK_INTERVAL: Nanos = Nanos::from_millis(10);
 /// Answers to queries use the egress stream id plus this offset, so that they can share an endpoint
 /// with the egress of an ordinary cluster session.
 const RESPONSE_STREAM_OFFSET: i32 = 1_000;
-/// The attempt timeout of a query doubles each time that it has had as many attempts as there are
-/// members, at most this many times. So a sick member delays no query for long.
-const TIMEOUT_DOUBLINGS_MAX: u32 = 3;
 
 /// Options of a [`QueryClient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +137,8 @@ struct Router {
     unsent: VecDeque<i64>,
     last_query_id: i64,
     next_check: Nanos,
+    /// The longest wait of a query that no service has begun.
+    longest_wait: Nanos,
     buffer: Vec<u8>,
 }
 
@@ -183,6 +182,7 @@ impl QueryClient {
             unsent: VecDeque::new(),
             last_query_id: 0,
             next_check: now.mono,
+            longest_wait: Nanos(0),
             buffer: Vec::new(),
         };
         let assembler = FragmentAssembler::new();
@@ -438,6 +438,8 @@ impl Router {
             unsent.extend((query.state == Attempt::Unsent).then_some(id));
             true
         });
+        let oldest = queries.values().find(|it| !matches!(it.state, Attempt::Running { .. }));
+        self.longest_wait = oldest.map_or(Nanos(0), |it| now - it.submitted_at);
     }
 
     /// Returns the number of queries sent.
@@ -471,8 +473,7 @@ impl Router {
                     break;
                 }
                 let rounds = query.attempts / u32::try_from(members.len()).unwrap_or(u32::MAX);
-                let factor = 1 << rounds.min(TIMEOUT_DOUBLINGS_MAX);
-                let deadline = now + Nanos(options.attempt_timeout.0.saturating_mul(factor));
+                let deadline = now + attempt_timeout(options, rounds, self.longest_wait);
                 query.state = Attempt::Sent { member: index, deadline };
                 query.attempts = query.attempts.saturating_add(1);
                 count += 1;

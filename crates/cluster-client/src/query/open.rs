@@ -9,6 +9,19 @@ use super::{QueryFailure, QueryOptions, describe};
 /// A member that runs a query is lost after this much silence. A query that it has not begun is
 /// repeated this long after its deadline at the latest, because answers can be dropped.
 pub(super) const PATIENCE: Nanos = Nanos::from_secs(2);
+/// The attempt timeout of a query doubles each time that it has had as many attempts as there are
+/// members, at most this many times. So a sick member delays no query for long.
+const TIMEOUT_DOUBLINGS_MAX: u32 = 3;
+
+/// How long a query waits for a silent member after this many rounds of the members.
+///
+/// The first timeout ends all attempts at that member. So the time also grows with the longest wait
+/// of any query, or new queries would keep a slow cluster from answering the old ones.
+pub(super) fn attempt_timeout(options: &QueryOptions, rounds: u32, longest_wait: Nanos) -> Nanos {
+    let doubled = |times: u32| options.attempt_timeout.0.saturating_mul(1 << times);
+    let own = doubled(rounds.min(TIMEOUT_DOUBLINGS_MAX));
+    Nanos(own.max(longest_wait.0 / 3).min(doubled(TIMEOUT_DOUBLINGS_MAX)))
+}
 
 pub(super) struct OpenQuery {
     pub(super) payload: Vec<u8>,
@@ -99,5 +112,19 @@ impl OpenQuery {
         let timeout =
             || QueryFailure::Timeout { waited: options.timeout, members: describe(members) };
         (waited >= options.timeout).then(timeout)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_query_is_more_patient_while_an_old_one_waits() {
+        let timeout = |(rounds, wait)| {
+            attempt_timeout(&QueryOptions::new(1), rounds, Nanos::from_millis(wait)).as_millis()
+        };
+        assert_eq!([(0, 0), (1, 750), (9, 750)].map(timeout), [250, 500, 2_000]);
+        assert_eq!([(0, 600), (0, 3_000), (0, 60_000)].map(timeout), [250, 1_000, 2_000]);
     }
 }

@@ -53,8 +53,9 @@ use machines::MachineState;
 use proofs::Proofs;
 use routes::{Inbox, Route};
 
-/// Maximum number of fragments that one duty cycle reads.
-const FRAGMENT_LIMIT: usize = 10;
+/// Maximum number of fragments that one duty cycle reads. Members repeat requests and reports by
+/// their own clocks, so this covers what four of them send during a slow cycle of 100 ms.
+const FRAGMENT_LIMIT: usize = 64;
 /// Maximum number of attempts to offer a message. If all of them fail, the message is dropped.
 const SEND_ATTEMPTS: usize = 3;
 /// A publication that could not be added is requested again after this time. The cause may be
