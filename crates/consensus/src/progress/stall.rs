@@ -48,7 +48,7 @@ pub(super) struct Measures {
     /// and yet they slow down everything else. This grows by half of the time in which the duty
     /// cycles are slow while the member records or its entries wait for their commit, and shrinks
     /// by half of that in which they are not slow.
-    slow_writes: Nanos,
+    pub(super) slow_writes: Nanos,
     /// The end of the recording at the last observation.
     last_recorded: Position,
     /// The wall clock at the last observation, and the monotonic time after the last slow duty
