@@ -7,7 +7,7 @@ use cluster_client::reports::ReportReceiver;
 use cluster_client::session_loop::Messages;
 use runtime::{Nanos, Work};
 use wire::numbered::{
-    AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
+    AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
 };
 
 use super::mailbox::WorkerEvent;
@@ -60,6 +60,7 @@ struct Numbering {
 struct Handshake {
     /// Whether no message has arrived since the last request for an epoch.
     awaits_reply: bool,
+    /// Counted for each leader and session, because each may bring a greeting.
     unrelated_replies: u32,
 }
 
@@ -176,6 +177,7 @@ impl Messages for Exchange {
         }
         if let Some(numbering) = &mut self.numbering {
             numbering.attachment_replies = 0;
+            numbering.handshake.iter_mut().for_each(|it| *it = Handshake::default());
             numbering.pace.iter_mut().for_each(Pace::on_new_leader);
             Messages::on_new_leader(&mut numbering.numbered, cluster, is_new_session);
         }
@@ -237,6 +239,11 @@ impl Numbering {
         });
         if self.numbered.epoch().is_some() || is_first_version {
             self.handshake = None;
+            return Ok(());
+        }
+        // The service refuses a request that is repeated after its answer was lost.
+        if EpochOpened::decode(message).is_some_and(|it| it.client == self.client) {
+            *handshake = Handshake::default();
             return Ok(());
         }
         handshake.unrelated_replies += u32::from(std::mem::take(&mut handshake.awaits_reply));
@@ -320,6 +327,18 @@ mod tests {
         };
         assert_eq!((greet_twice(0), greet_twice(1)), (Ok(()), Ok(())));
         assert!(matches!(greet_twice(2), Err(ConnectionError::ServiceNotNumbered { .. })));
+    }
+
+    #[test]
+    fn refusals_of_an_epoch_are_no_unrelated_replies() {
+        let mut exchange = Exchange::with_numbers(77, 2);
+        for current in 0..5 {
+            assert_eq!(exchange.send_due(Nanos(0), |_| true).done, 1);
+            let epoch = current + 1;
+            let refusal =
+                EpochOpened { client: 77, current, epoch, first: 0, earlier: 0, executed: 0 };
+            assert_eq!(exchange.on_message(0, &refusal.encode()), Ok(()));
+        }
     }
 
     #[test]
