@@ -188,13 +188,13 @@ impl Context {
         }
         // A member that is able and yet behind does other work: it replays, or writes a snapshot.
         let is_elsewhere = |it: &ProgressReport| has_flag(it, ABLE) && it.rank == Rank::Behind;
-        // One whose disk has done no more than this one's may not even have received the rest. But
-        // a member with slow duty cycles reads acknowledgements late, so all would seem to be idle.
-        let is_ahead = self.log.published > self.log.recorded
-            && self.progress.measures.slow_writes < self.wait(Wait::UsualLag);
+        // One whose disk has done no more than this one's may not even have received the rest. That
+        // excuses only a slow sync: with slow duty cycles, acknowledgements are merely read late.
         let is_idle = |member: &Member, it: &ProgressReport| {
             let has_no_more = member.acknowledged.is_some_and(|it| it <= self.log.recorded);
-            has_flag(it, ABLE) && cause == StallCause::Recording && has_no_more && is_ahead
+            let is_ahead = self.log.published > self.log.recorded;
+            let is_excused = cause == StallCause::Recording && is_ahead && self.awaits_sync();
+            has_flag(it, ABLE) && is_excused && has_no_more
         };
         let compared = self.peers().filter(|member| {
             !self.report_of(member.id).is_some_and(|it| is_elsewhere(it) || is_idle(member, it))

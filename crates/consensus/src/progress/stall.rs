@@ -48,7 +48,7 @@ pub(super) struct Measures {
     /// and yet they slow down everything else. This grows by half of the time in which the duty
     /// cycles are slow while the member records or its entries wait for their commit, and shrinks
     /// by half of that in which they are not slow.
-    pub(super) slow_writes: Nanos,
+    slow_writes: Nanos,
     /// The end of the recording at the last observation.
     last_recorded: Position,
     /// The wall clock at the last observation, and the monotonic time after the last slow duty
@@ -214,7 +214,7 @@ impl Context {
         let measures = &mut self.progress.measures;
         let observed = self.progress.observation.service_position;
         measures.service_position = match observed {
-            None if self.config.service_count == 0 => log.position,
+            None if self.config.service_count == 0 => log.position.min(log.committed()),
             // A service closes a log when it has read it to the end. But the driver also closes a
             // log that a service has stopped reading.
             None if services.is_idle() && measures.service_standstill.duration < usual => {
