@@ -8,10 +8,11 @@
 use std::time::Duration;
 
 use consensus::storage::StorageRules;
-use consensus::{ProgressRule, Rules};
+use consensus::{ProgressRule, Role, Rules};
 
 use crate::fault::{Conditions, Fault};
-use crate::search::{Limits, Search, Verdict};
+use crate::node::Node;
+use crate::search::{Limits, Search, Verdict, Waypoint};
 use crate::setup::Setup;
 
 /// The failure that the model check must find if a rule is switched off.
@@ -163,6 +164,25 @@ fn repair_mutants() -> Vec<Mutant> {
     mutants.into_iter().map(mutant).collect()
 }
 
+/// The way towards a violation that is too deep for a search of all states.
+fn waypoints(rule: &str) -> &'static [Waypoint] {
+    fn has_leader(nodes: &[&Node], term: i64, entries: usize) -> bool {
+        let mut leaders = nodes.iter().filter(|it| it.core.role() == Role::Leader);
+        leaders.any(|it| it.core.leadership_term_id().0 == term && it.disk.log.len() == entries)
+    }
+    match rule {
+        // Figure 8 of the Raft paper: the owner of an old entry leads again after another member.
+        "l1" => &[
+            |nodes| has_leader(nodes, 0, 1) && nodes.iter().all(|it| !it.disk.terms.is_empty()),
+            |nodes| has_leader(nodes, 1, 0),
+            |nodes| has_leader(nodes, 2, 1),
+        ],
+        // A new leader has entries that the others lack.
+        "f4" => &[|nodes| has_leader(nodes, 0, 2), |nodes| has_leader(nodes, 1, 2)],
+        _ => &[],
+    }
+}
+
 /// The conditions under which a cluster needs the rule that is switched off in `setup`.
 #[must_use]
 pub fn conditions_for(setup: &Setup) -> Vec<Conditions> {
@@ -192,12 +212,13 @@ pub fn rules() -> Vec<&'static str> {
 /// Searches the states within `limits`. If there is no violation and `samples` is set, also checks
 /// liveness from that many states, under these conditions.
 fn run_check(
-    setup: Setup,
+    (setup, rule): (Setup, &str),
     samples: Option<(usize, &[Conditions])>,
     limits: Limits,
     clock: &impl Fn() -> Duration,
 ) -> CheckResult {
     let mut search = Search::new(setup);
+    search.waypoints = waypoints(rule);
     let report = search.run(limits, clock, |_| {});
     let mut result = CheckResult {
         found_by: "search",
@@ -233,7 +254,7 @@ pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResul
     let expects_stuck_state = mutant.expected == ExpectedFailure::StuckState;
     let conditions = conditions_for(&mutant.setup);
     let samples = |count| expects_stuck_state.then_some((count, conditions.as_slice()));
-    let mutated = run_check(mutant.setup, samples(SAMPLES.0), LIMITS, &clock);
+    let mutated = run_check((mutant.setup, rule), samples(SAMPLES.0), LIMITS, &clock);
     let limits = Limits { states: mutated.states.max(CONTROL_MIN), ..LIMITS };
     let (rules, storage_rules) = (Rules::default(), StorageRules::default());
     let all = Setup {
@@ -245,7 +266,7 @@ pub fn test_rule(rule: &str, clock: impl Fn() -> Duration) -> Option<MutantResul
         compares_identities: true,
         ..mutant.setup
     };
-    let control = run_check(all, samples(SAMPLES.1), limits, &clock);
+    let control = run_check((all, rule), samples(SAMPLES.1), limits, &clock);
     let Setup { members, terms, entries, .. } = mutant.setup;
     let seconds = clock().as_secs_f64();
     let row = format!(

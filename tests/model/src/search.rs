@@ -56,6 +56,9 @@ pub struct Report {
     pub elapsed: Duration,
 }
 
+/// A condition on the members of a cluster state.
+pub(crate) type Waypoint = fn(&[&Node]) -> bool;
+
 /// A search, with all states that it has seen.
 pub struct Search {
     /// All member states, and the results of events in them.
@@ -70,6 +73,9 @@ pub struct Search {
     /// Number of used slots of a [`State`]: one for each member, one for the history of the
     /// cluster, and one for each delayed message.
     stride: usize,
+    /// The search goes on only from the first state that meets each of these in turn. It then
+    /// reaches a deep violation soon, but is no longer complete.
+    pub(crate) waypoints: &'static [Waypoint],
 }
 
 /// Describes the cluster directory of a member, and the memberships that the member knows
@@ -103,6 +109,7 @@ impl Search {
             parents: Vec::new(),
             hashes: HashSet128::default(),
             stride,
+            waypoints: &[],
         }
     }
 
@@ -176,7 +183,10 @@ impl Search {
                 report.verdict = Verdict::Stopped;
                 break;
             }
-            let state = self.state(current);
+            let (state, mut next) = (self.state(current), current + 1);
+            if self.pass_waypoint(&state) {
+                (next, level_end) = (self.len(), self.len());
+            }
             self.world.expand(&state, &mut successors);
             report.transitions += successors.states.len() as u64;
             if let Some(text) = self.add_states(&successors, current) {
@@ -185,10 +195,22 @@ impl Search {
                 report.verdict = Verdict::Violated { text, scenario };
                 break;
             }
-            current += 1;
+            current = next;
         }
         self.update_report(&mut report, clock());
         report
+    }
+
+    /// Returns whether `state` meets the next waypoint. States that were left out may then be
+    /// found again.
+    fn pass_waypoint(&mut self, state: &State) -> bool {
+        let [is_met, later @ ..] = self.waypoints else { return false };
+        let node = |member| &self.world.member(state, member).node;
+        if !is_met(&(0..self.world.setup.members).map(node).collect::<Vec<_>>()) {
+            return false;
+        }
+        (self.waypoints, self.hashes) = (later, HashSet128::default());
+        true
     }
 
     /// Checks liveness from about `count` of the states, with all members alive, and with each one
