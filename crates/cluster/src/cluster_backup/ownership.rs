@@ -79,6 +79,6 @@ fn is_member_directory(ports: &Ports, directory: &Path) -> io::Result<bool> {
     let files = &*ports.files;
     let mark = EarlierMark::read(files, &directory.join(MARK_FILE_NAME), &mark_file::KIND)?;
     let header = mark.as_ref().and_then(|mark| MarkFileHeader::decode(mark.header()).ok());
-    Ok(header.is_some_and(|header| header.component_type == ComponentType::ConsensusModule)
+    Ok(header.is_some_and(|header| mark_file::counts_as_module(header.component_type))
         || files.entry(&directory.join(NODE_STATE_FILE))?.is_some())
 }

@@ -191,6 +191,11 @@ pub fn link(files: &dyn Files, directory: &Path, mark_directory: &Path) -> io::R
     directory_owner::write_link(files, &directory.join(LINK_FILE_NAME), mark_directory)
 }
 
+/// The file has no checksum, so a type that names no other component is taken for a damaged one.
+pub(crate) const fn counts_as_module(component: ComponentType) -> bool {
+    !matches!(component, ComponentType::Container | ComponentType::Backup | ComponentType::Standby)
+}
+
 /// Fails if the mark file names another member. The directory then has the votes of that member and
 /// not those of this one, so this member could vote twice in a term. Returns whether the file names
 /// this member; false if there is no readable mark file of a module.
@@ -206,7 +211,7 @@ pub fn check_member(
     let Some(old) = EarlierMark::read(files, &path, &KIND)? else { return Ok(false) };
     let Ok(header) = MarkFileHeader::decode(old.header()) else { return Ok(false) };
     let (expected, cluster) = (config.member.member_id, config.member.cluster_id);
-    let is_module = header.component_type == ComponentType::ConsensusModule && header.version > 0;
+    let is_module = counts_as_module(header.component_type) && header.version > 0;
     if is_module && (header.member_id, header.cluster_id) != (expected, cluster) {
         let (directory, found) = (directory.to_path_buf(), header.member_id);
         return Err(MarkFileError::Stranger {
@@ -246,7 +251,7 @@ pub fn take_over(
     let Ok(header) = MarkFileHeader::decode(old.header()) else { return Ok(-1) };
     // The directory of a backup may be used for a member.
     let component = header.component_type;
-    if !matches!(component, ComponentType::ConsensusModule | ComponentType::Backup) {
+    if !counts_as_module(component) && component != ComponentType::Backup {
         return Err(MarkFileError::Component(component));
     }
     let is_dead = is_owner_dead(header.pid, header.start_timestamp);
@@ -361,6 +366,19 @@ mod tests {
         write_all_at(&*file, &bytes, 0).unwrap();
         let error = create(&*files, &path, None, at(100)).err().unwrap();
         assert!(matches!(error, MarkFileError::Component(ComponentType::Container)), "{error}");
+    }
+
+    #[test]
+    fn a_flipped_bit_of_the_component_type_neither_blocks_nor_frees_the_directory() {
+        for bit in 0..32 {
+            let (files, path) = directory();
+            let _running = create(&*files, &path, None, at(100)).unwrap();
+            let file = files.open(&path.join(MARK_FILE_NAME)).unwrap();
+            write_all_at(&*file, &(1_u32 ^ (1 << bit)).to_le_bytes(), 12).unwrap();
+            let take = |seconds| take_over(&*files, &path, |_, _| false, at(seconds));
+            assert!(matches!(take(101), Err(MarkFileError::Active { .. })), "{bit}");
+            assert!(check_member(&*files, &path, &config()).is_ok() && take(111).is_ok(), "{bit}");
+        }
     }
 
     #[test]
