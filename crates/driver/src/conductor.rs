@@ -175,6 +175,8 @@ pub(crate) struct Conductor {
     /// When the driver tries again to reserve space for logs, after a failure. `None` if no attempt
     /// has failed since the last retry.
     space_retry_at: Option<Nanos>,
+    /// When the current command tries again to bind a reserved port.
+    port_retry_at: Option<Nanos>,
     /// Whether a client has terminated the driver.
     is_terminated: bool,
     /// Decides which passes are *full*. Only full passes do work; the others return at once. That
@@ -248,6 +250,7 @@ impl Conductor {
             next_command: None,
             last_timer_pass: None,
             space_retry_at: None,
+            port_retry_at: None,
             is_terminated: false,
             pass_timer: FullPassTimer::relaxed(),
             was_idle: false,
@@ -400,6 +403,10 @@ impl Agent for Conductor {
         self.keys.iter_mut().for_each(|keys| keys.poll(&mut self.proxy, now.mono));
         let (events, requests) = self.poll_inbox(now);
         done += requests;
+        if self.port_retry_at.take_if(|due| *due <= now.mono).is_some() {
+            self.on_socket_closed(now);
+            done += 1;
+        }
         for _ in 0..BATCH {
             match self.poll_commands(now) {
                 0 => break,
@@ -425,7 +432,8 @@ impl Agent for Conductor {
         let next_timer = self.last_timer_pass.map_or(now.mono, |last| last + interval);
         let next_name_exchange =
             self.name_resolver.as_ref().map(|resolver| resolver.next_deadline());
-        let other_deadlines = [self.space_retry_at, next_name_exchange, self.lookup_deadline()];
+        let other_deadlines =
+            [self.space_retry_at, self.port_retry_at, next_name_exchange, self.lookup_deadline()];
         let next_deadline = other_deadlines.into_iter().flatten().fold(next_timer, Nanos::min);
         Ok(self.pass_timer.after_full_pass(Work { done, next_deadline }))
     }

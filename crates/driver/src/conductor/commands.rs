@@ -37,7 +37,7 @@ pub(crate) enum Progress {
 pub(crate) enum WaitReason {
     /// The resolution of this host name.
     Name(AwaitedName),
-    /// A port on which this driver is still closing a socket.
+    /// A port whose socket is about to close.
     Socket,
     /// The creation of the log of a publication.
     Publication(Ticket, Box<PublicationPlan>),
@@ -137,8 +137,8 @@ impl Conductor {
                     self.current_command.body = body;
                     return self.run_command(now);
                 }
-                // Only `Conductor::bind` returns this error code. It means that the driver is still
-                // closing a socket on the port that the command needs.
+                // Only `Conductor::bind` returns this error code. It means that a socket on the
+                // port that the command needs is about to close.
                 Err(refusal) if refusal.code == ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE => {
                     Some(WaitReason::Socket)
                 }
@@ -327,7 +327,7 @@ impl Conductor {
         }
     }
 
-    /// The sender or the receiver closed a socket. The current command may need its port.
+    /// A socket was closed, or may have been. The current command may need its port.
     pub(super) fn on_socket_closed(&mut self, now: Now) {
         if matches!(self.current_command.wait_reason, Some(WaitReason::Socket)) {
             self.current_command.wait_reason = None;

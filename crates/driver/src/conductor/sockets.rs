@@ -138,7 +138,7 @@ impl Conductor {
     /// Binds a socket.
     ///
     /// Fails with `RESOURCE_TEMPORARILY_UNAVAILABLE` only while this driver is closing a socket on
-    /// the same port. Once that socket is closed, [`Conductor::on_socket_closed`] runs the current
+    /// the same port, or waits for a reserved port. [`Conductor::on_socket_closed`] then runs the
     /// command again. So a command must not change anything before it calls this function.
     pub(super) fn bind(
         &mut self,
@@ -149,6 +149,7 @@ impl Conductor {
         self.free_reserved_ports(options);
         let error = match self.network.bind(options) {
             Ok(socket) => {
+                self.on_port_bound(options);
                 for warning in buffer_warnings(options, socket.buffer_lengths()) {
                     self.proxy.error(&warning);
                 }
@@ -166,6 +167,9 @@ impl Conductor {
             return Err(Refusal::generic(text));
         }
         Err(match self.close_conflicting_endpoints(options, now) {
+            PortConflict::None if self.await_reserved_port(options, now.mono) => {
+                Refusal::new(ErrorCode::RESOURCE_TEMPORARILY_UNAVAILABLE, text)
+            }
             PortConflict::None => {
                 Refusal::generic(format!("{text}, by a socket outside of this driver"))
             }

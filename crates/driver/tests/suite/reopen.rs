@@ -302,3 +302,30 @@ fn a_reserved_port_can_be_bound_only_by_channels_of_the_driver() {
     }
     assert_eq!(client.system(SystemCounter::Errors), 0);
 }
+
+#[test]
+fn a_channel_waits_once_for_a_reserved_port_that_another_process_still_holds() {
+    for is_released in [true, false] {
+        let (mut world, hosts) = world(10, 1);
+        let address = "10.0.0.1:20000".parse().unwrap();
+        let child = world.spawn(hosts[0], |_| Vec::new());
+        let mut copy = Some(world.ports(child).network.bind(&SocketOptions::at(address)).unwrap());
+        let mut config = Config::small(DIRECTORY);
+        config.sockets.reserved_ports = AddressList(vec![address]);
+        start_driver(&mut world, hosts[0], config);
+        let mut client = Client::connect(&mut world, hosts[0], DIRECTORY);
+        let channel = "aeron:udp?endpoint=10.0.0.1:20000";
+        let subscribe = || Request::AddSubscription { stream_id: STREAM, channel };
+        assert_no_errors("taken", &client.call(&mut world, subscribe()).1);
+        copy.take_if(|_| is_released);
+        if is_released {
+            let events = client.run(&mut world, Nanos::from_millis(20));
+            assert!(events.iter().any(|it| matches!(it, ClientEvent::Subscription { .. })));
+        } else {
+            client.run(&mut world, Nanos::from_secs(2));
+            assert_eq!(client.system(SystemCounter::Errors), 1);
+            client.call(&mut world, subscribe());
+            assert_eq!(client.system(SystemCounter::Errors), 2);
+        }
+    }
+}
