@@ -14,7 +14,9 @@ use super::budget::Lease;
 use super::link::Link;
 use super::problem::Problem;
 use super::quota::{Quota, UNIT_BYTES};
+use super::turn::Turn;
 use super::{Shared, lock};
+use crate::ConnectionError;
 use crate::connection::PendingAnswer;
 
 /// Each call leases at least this, so that a short answer always has room.
@@ -28,7 +30,6 @@ const UNKNOWN_KEY_WAIT_SECONDS: u64 = 60;
 pub(super) struct Room {
     quota: Arc<Quota>,
     permit: OwnedSemaphorePermit,
-    turn: Option<OwnedSemaphorePermit>,
     memory: Lease,
 }
 
@@ -44,6 +45,7 @@ pub(super) enum Kind<'a> {
 
 enum Pending {
     Request(PendingAnswer),
+    LongRequest(Turn<Result<Vec<u8>, ConnectionError>>),
     /// Not sent yet, so that a WebSocket reads on while it waits for its turn.
     Query(Arc<Link>, Vec<u8>),
 }
@@ -65,7 +67,7 @@ impl Shared {
         let quota = self.quota_of(caller);
         let permit = self.reserve((caller, &quota), 1 + length / UNIT_BYTES)?;
         let memory = self.memory.lease(&caller.name, length.max(CALL_BYTES_MIN))?;
-        Ok(Room { quota, permit, turn: None, memory })
+        Ok(Room { quota, permit, memory })
     }
 
     pub(super) fn widen(
@@ -104,7 +106,7 @@ impl Shared {
     /// `began` is when the call arrived. After an error, nothing was sent.
     pub(super) async fn start(
         &self,
-        (caller, mut room): (&Caller, Room),
+        (caller, room): (&Caller, Room),
         kind: Kind<'_>,
         body: &[u8],
         began: Instant,
@@ -124,7 +126,7 @@ impl Shared {
             }
             Kind::Request(key) => {
                 let turn = timeout_at(began + self.timeout, room.quota.request_turn(body.len()));
-                room.turn = turn.await.map_err(|_| self.unavailable())?;
+                let turn = turn.await.map_err(|_| self.unavailable())?;
                 let wrapped = link
                     .traits
                     .accepts_callers
@@ -140,7 +142,14 @@ impl Shared {
                 let started =
                     link.connection.start_request_async(wrapped.as_deref().unwrap_or(body));
                 let started = timeout_at(began + self.timeout, started).await;
-                Pending::Request(started.map_err(|_| self.unavailable())??)
+                let answer = started.map_err(|_| self.unavailable())??;
+                match turn {
+                    None => Pending::Request(answer),
+                    Some(turn) => Pending::LongRequest(Turn::new(async move {
+                        let _turn = turn;
+                        answer.await
+                    })),
+                }
             }
         };
         let (is_typed, has_refusals) = (link.traits.is_typed, link.traits.accepts_callers);
@@ -153,7 +162,7 @@ impl Shared {
         match (call.room.memory.grow_to(answer.len()), call.pending) {
             (Ok(()), _) => Ok((answer, call.room.memory)),
             (Err(problem), Pending::Query(..)) => Err(problem),
-            (Err(Problem { detail, .. }), Pending::Request(_)) => {
+            (Err(Problem { detail, .. }), _) => {
                 Err(Problem::new(502, format!("executed, but the answer was dropped: {detail}")))
             }
         }
@@ -161,19 +170,23 @@ impl Shared {
 
     async fn await_answer(&self, call: &mut Call) -> Result<Vec<u8>, Problem> {
         let deadline = call.began + self.timeout;
+        let in_doubt = |_| {
+            let text = "the request may still be executed: repeat it only with its key";
+            Problem::new(504, format!("no answer within {:?}, and {text}", self.timeout))
+        };
         let answer = match &mut call.pending {
             Pending::Query(link, bytes) => {
-                let query = async {
-                    let pending = link.connection.start_query(&std::mem::take(bytes))?;
+                let (link, bytes) = (Arc::clone(link), std::mem::take(bytes));
+                let query = async move {
+                    let pending = link.connection.start_query(&bytes)?;
+                    drop(bytes);
                     pending.await
                 };
                 let answer = timeout_at(deadline, call.room.quota.query(query)).await;
                 answer.map_err(|_| self.unavailable())
             }
-            Pending::Request(it) => timeout_at(deadline, it).await.map_err(|_| {
-                let text = "the request may still be executed: repeat it only with its key";
-                Problem::new(504, format!("no answer within {:?}, and {text}", self.timeout))
-            }),
+            Pending::Request(it) => timeout_at(deadline, it).await.map_err(in_doubt),
+            Pending::LongRequest(it) => timeout_at(deadline, it).await.map_err(in_doubt),
         };
         self.metrics.on_call(call.began.elapsed());
         let answer = answer??;
@@ -195,13 +208,13 @@ impl Shared {
 
     /// The refusal is state, so its text cannot name the wait. A query asks for that.
     async fn keys_full(&self, call: &mut Call) -> Problem {
-        call.room.turn = None;
         let deadline = (call.began + self.timeout).min(Instant::now() + KEY_WAIT_TIMEOUT);
         let ask = async {
             let link = self.link(deadline).await.ok().filter(|it| it.traits.is_typed)?;
             let query = Envelope { caller: call.caller.as_bytes(), key: &[], payload: KEY_WAIT };
             let query = query.encode()?;
-            let answer = call.room.quota.query(link.connection.query_async(&query)).await.ok()?;
+            let query = async move { link.connection.query_async(&query).await };
+            let answer = call.room.quota.query(query).await.ok()?;
             str::from_utf8(&answer).ok()?.parse::<u64>().ok()
         };
         let wait_ms = timeout_at(deadline, ask).await.ok().flatten();

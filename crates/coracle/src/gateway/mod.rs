@@ -18,6 +18,7 @@ mod routes;
 mod server;
 mod socket;
 mod tls;
+mod turn;
 
 use std::io;
 use std::net::SocketAddr;

@@ -4,10 +4,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::lock;
+use super::turn::Turn;
 
 /// A long body counts as several requests.
 pub(super) const UNIT_BYTES: usize = 16 << 10;
@@ -21,9 +22,15 @@ const QUERY_TIME_MAX: Duration = Duration::from_millis(250);
 pub(super) struct Quota {
     pub(super) in_flight: Arc<Semaphore>,
     sent_bytes: Arc<Semaphore>,
-    queries: Semaphore,
+    queries: Arc<Semaphore>,
+    query_window: Mutex<Window>,
+}
+
+struct Window {
     /// The permits of `queries`, free or not.
-    query_window: Mutex<usize>,
+    size: usize,
+    /// Fades with each answer. A few short answers say nothing of the queries that wait.
+    longest_answer: usize,
 }
 
 impl Quota {
@@ -31,8 +38,8 @@ impl Quota {
         Self {
             in_flight: Semaphore::new(max_in_flight).into(),
             sent_bytes: Semaphore::new(SENT_BYTES_MAX).into(),
-            queries: Semaphore::new(QUERIES_MIN),
-            query_window: Mutex::new(QUERIES_MIN),
+            queries: Semaphore::new(QUERIES_MIN).into(),
+            query_window: Mutex::new(Window { size: QUERIES_MIN, longest_answer: 0 }),
         }
     }
 
@@ -43,21 +50,26 @@ impl Quota {
     }
 
     /// Runs a query when it is its turn.
-    pub(super) async fn query<E>(
-        &self,
-        query: impl Future<Output = Result<Vec<u8>, E>>,
+    pub(super) async fn query<E: Send + 'static>(
+        self: &Arc<Self>,
+        query: impl Future<Output = Result<Vec<u8>, E>> + Send + 'static,
     ) -> Result<Vec<u8>, E> {
-        let (turn, began) = (self.queries.acquire().await, Instant::now());
-        let answer = query.await;
-        if let Ok(turn) = turn {
-            self.adapt(turn, answer.as_ref().map_or(0, Vec::len), began.elapsed());
-        }
-        answer
+        let turn = Arc::clone(&self.queries).acquire_owned().await;
+        let (quota, began) = (Arc::clone(self), Instant::now());
+        Turn::new(async move {
+            let answer = query.await;
+            if let Ok(turn) = turn {
+                quota.adapt(turn, answer.as_ref().map_or(0, Vec::len), began.elapsed());
+            }
+            answer
+        })
+        .await
     }
 
-    fn adapt(&self, turn: SemaphorePermit<'_>, length: usize, time: Duration) {
-        let mut window = lock(&self.query_window);
-        let is_heavy = length * *window > SENT_BYTES_MAX || time > QUERY_TIME_MAX;
+    fn adapt(&self, turn: OwnedSemaphorePermit, length: usize, time: Duration) {
+        let Window { size: window, longest_answer } = &mut *lock(&self.query_window);
+        *longest_answer = length.max(*longest_answer - *longest_answer / QUERIES_MAX);
+        let is_heavy = *longest_answer * *window > SENT_BYTES_MAX || time > QUERY_TIME_MAX;
         if is_heavy && *window > QUERIES_MIN {
             *window -= 1;
             turn.forget();
@@ -72,17 +84,36 @@ impl Quota {
 mod tests {
     use super::*;
 
+    /// Ends `count` queries while further ones wait. Returns how many may then be at the cluster.
+    fn window_after(quota: &Quota, count: usize, length: usize, ms: u64) -> usize {
+        let free = || std::iter::from_fn(|| Arc::clone(&quota.queries).try_acquire_owned().ok());
+        let mut turns: Vec<_> = free().collect();
+        for _ in 0..count {
+            quota.adapt(turns.pop().unwrap(), length, Duration::from_millis(ms));
+            turns.extend(free());
+        }
+        turns.len()
+    }
+
     #[test]
     fn a_name_may_have_many_light_queries_at_the_cluster_and_few_heavy_ones() {
-        let (quota, mut turns) = (Quota::new(1), Vec::new());
-        let light = (100, 1, QUERIES_MAX);
-        for (length, ms, count) in [light, (2 << 20, 1, QUERIES_MIN), light, (1, 999, QUERIES_MIN)]
-        {
-            for _ in 0..2 * QUERIES_MAX {
-                turns.extend(std::iter::from_fn(|| quota.queries.try_acquire().ok()));
-                quota.adapt(turns.pop().unwrap(), length, Duration::from_millis(ms));
-            }
-            assert_eq!(turns.len() + 1, count);
-        }
+        let quota = Quota::new(1);
+        assert_eq!(window_after(&quota, QUERIES_MAX, 100, 1), QUERIES_MAX);
+        assert_eq!(window_after(&quota, QUERIES_MAX, 2 << 20, 1), QUERIES_MIN);
+        assert_eq!(window_after(&quota, 100, 100, 1), QUERIES_MIN);
+        assert_eq!(window_after(&quota, 8 * QUERIES_MAX, 100, 1), QUERIES_MAX);
+        assert_eq!(window_after(&quota, QUERIES_MAX, 1, 999), QUERIES_MIN);
+    }
+
+    #[tokio::test]
+    async fn a_query_whose_caller_has_given_up_keeps_its_turn_until_the_answer() {
+        let quota = Arc::new(Quota::new(1));
+        let (cluster, answer) = tokio::sync::oneshot::channel();
+        assert!(tokio::time::timeout(Duration::ZERO, quota.query(answer)).await.is_err());
+        tokio::task::yield_now().await;
+        assert_eq!(quota.queries.available_permits(), QUERIES_MIN - 1);
+        cluster.send(Vec::new()).unwrap();
+        let all = quota.queries.acquire_many(QUERIES_MIN as u32);
+        assert!(tokio::time::timeout(Duration::from_secs(5), all).await.is_ok());
     }
 }
