@@ -5,7 +5,8 @@
 
 use core::cmp::Reverse;
 
-use wire::cluster::progress::{ABLE, ProgressReport, Rank, StallCause};
+use wire::cluster::progress::{ABLE, IN_SERVICE, ProgressReport, Rank, StallCause};
+use wire::position::Position;
 use wire::time::Nanos;
 
 use super::ProgressRule;
@@ -24,13 +25,18 @@ pub(super) struct Exclusion {
     /// The transfers that this member has made for that reason, since all members were sound.
     pub(super) transfers: u32,
     all_sound: Standstill,
+    /// A commit position that is older than any report that counts; the next one, and its time.
+    commits: (Position, Position, Nanos),
 }
 
 impl Consensus {
     pub(super) fn transfer_if_member_is_kept_out(&mut self) {
         let (ctx, span) = (&self.ctx, self.ctx.progress.span);
-        let Exclusion { mut duration, mut tried, mut transfers, mut all_sound } =
+        let Exclusion { mut duration, mut tried, mut transfers, mut all_sound, mut commits } =
             ctx.progress.exclusion;
+        if ctx.mono() >= commits.2 + ctx.wait(Wait::ReportSilence) {
+            commits = (commits.1, ctx.log.committed(), ctx.mono());
+        }
         let is_over =
             transfers > 0 && self.status().health().sound_members == Some(ctx.members.len());
         all_sound.observe(is_over.then_some(0), span);
@@ -53,7 +59,7 @@ impl Consensus {
             (duration, tried) = (Nanos(0), Some(successor));
             self.transfer_leadership(Some(successor), self.ctx.now);
         }
-        self.ctx.progress.exclusion = Exclusion { duration, tried, transfers, all_sound };
+        self.ctx.progress.exclusion = Exclusion { duration, tried, transfers, all_sound, commits };
     }
 }
 
@@ -68,9 +74,12 @@ impl Context {
         report.leader_member_id == self.id().0 && report.stall != StallCause::Reception
     }
 
-    /// A member reports `Reception` for a while after it has got the log.
+    /// A member reports `Reception` for a while after it has got the log. While the log grows,
+    /// even the report of a member that follows it is behind.
     fn has_caught_up(&self, report: &ProgressReport) -> bool {
-        report.leader_member_id == self.id().0 && report.log_position >= self.log.committed().0
+        let is_live = has_flag(report, IN_SERVICE);
+        let due = if is_live { self.progress.exclusion.commits.0 } else { self.log.committed() };
+        report.leader_member_id == self.id().0 && report.log_position >= due.0
     }
 
     fn best_connected_follower(&self) -> Option<MemberId> {
