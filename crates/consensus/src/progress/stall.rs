@@ -253,6 +253,10 @@ impl Context {
 
     fn measure_deficit(&mut self, has_recorded_promptly: bool, span: Nanos) {
         let ((cause, lag), usual) = (self.longest_lag(), self.wait(Wait::UsualLag));
+        // Clients wait through all steps of a snapshot, so short ones make up for no earlier lag.
+        let was_behind = self.progress.measures.deficit.0 >= usual;
+        let adds_up = was_behind && lag.0 > 0 && self.control.state == ModuleState::Snapshot;
+        let lag = if adds_up { lag.max(usual) } else { lag };
         let others = if lag < usual { Others::Unknown } else { self.others(cause) };
         let deficit = &mut self.progress.measures.deficit;
         // What made all members slow is over.
