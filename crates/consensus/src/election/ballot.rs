@@ -57,7 +57,7 @@ impl BallotTimer {
 /// docs/internals/election.md). Returns to the canvass if the term id would overflow, or if
 /// [`propose`] fails.
 pub(crate) fn become_candidate(ctx: &mut Context) -> Election {
-    let Some(term) = ctx.last_used_term().next() else { return canvass::enter(ctx) };
+    let Some(term) = ctx.next_candidate_term() else { return canvass::enter(ctx) };
     // Gives up the membership (set of voting members) that this member proposed last. Otherwise
     // that membership would count as one that may be in force, and this member would need a
     // majority of its members too.

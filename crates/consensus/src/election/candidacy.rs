@@ -252,6 +252,19 @@ impl Context {
         Membership::new(term, Some(self.id()), members)
     }
 
+    /// The term in which this member would be candidate; `None` if the id would overflow.
+    ///
+    /// It is above each proposal with other seats, because a settlement ends only earlier ones. A
+    /// later one would go on counting a replaced directory as lost.
+    pub(crate) fn next_candidate_term(&mut self) -> Option<LeadershipTermId> {
+        let used = self.last_used_term();
+        let own = self.membership_in(used);
+        let proposals = self.constraints().into_iter().filter(|it| it.by.is_some());
+        let others = proposals.filter(|it| it.seats != own.seats);
+        let highest = others.map(|it| it.since).fold(used, Ord::max);
+        if self.is_plausible(highest) { highest.next() } else { used.next() }
+    }
+
     /// Whether this member would win an election in which it proposes `membership`, with its own
     /// vote and those of the members for which `would_vote` returns true.
     pub(crate) fn is_electable(

@@ -103,6 +103,12 @@ fn a_failed_candidate_drops_a_proposal_for_which_the_others_would_wait() {
     assert_eq!(run_with_replaced_disks(602_506, 5, Rules::default(), 3_000).1, None);
 }
 
+/// The proposer of a later term loses its disk, so only a settlement can end its proposal.
+#[test]
+fn a_settlement_ends_each_known_proposal_with_a_replaced_directory() {
+    assert_eq!(run_with_replaced_disks(804_229, 5, Rules::default(), 3_000).1, None);
+}
+
 #[test]
 fn members_that_elect_while_their_services_load_keep_the_invariants() {
     for (members, count) in [(3, 80), (5, 40)] {
