@@ -127,6 +127,18 @@ tests:
       - expr: count(ALERTS{alertname=~"CoracleMemoryLow|CoracleKeysFilling", alertstate="firing"})
         eval_time: 4m
         exp_samples: [{labels: '{}', value: 2}]
+  - name: a quota is reported before it is full, and a lacking file if no copy comes
+    interval: 1m
+    input_series:
+      - {series: 'coracle_service_quota_fill_percent{instance="member"}', values: 79 79 85x20}
+      - {series: 'coracle_service_lacking_table_files{instance="member"}', values: 1x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"CoracleQuota.*|CoracleTable.*", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count(ALERTS{alertname=~"CoracleQuota.*|CoracleTable.*", alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{}', value: 2}]
   - name: a panic is reported for a while, and its timer until it is set again
     interval: 1m
     input_series:

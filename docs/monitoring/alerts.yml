@@ -147,6 +147,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+      - alert: CoracleQuotaFilling
+        expr: max by (cluster_id, service_id) (coracle_service_quota_fill_percent) >= 80
+        labels: {severity: warning}
+        annotations:
+          summary: "The tables of cluster {{ $labels.cluster_id }} use {{ $value }} % of their quota"
+      - alert: CoracleTableFilesLacking
+        expr: coracle_service_lacking_table_files > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value }} files of its tables on disk"
       - alert: CoracleKeysFilling
         expr: max by (cluster_id, service_id) (coracle_service_key_fill_percent) >= 80
         labels: {severity: warning}

@@ -7,6 +7,7 @@
 //! | `counter` | runs a node with a service that has a timer and snapshots |
 //! | `order_book` | runs a node with an order book, places orders and prints the results |
 //! | `large_state` | runs a node with a state of any size, or a client that measures its pauses |
+//! | `history` | runs a ledger with a table on disk, or the clients that measure and audit it |
 //! | `client` | sends messages to a cluster and prints the answers |
 //!
 //! `echo` and `counter` need a configuration file, such as `examples/node.toml`.

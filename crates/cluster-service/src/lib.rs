@@ -12,6 +12,8 @@
 #![forbid(unsafe_code)]
 
 mod container;
+#[doc(hidden)]
+pub mod disk;
 mod feed;
 #[doc(hidden)]
 pub mod fingerprints;
@@ -19,6 +21,7 @@ mod host;
 mod interface;
 pub mod snapshot;
 mod state;
+mod tables;
 mod tools;
 
 #[doc(hidden)]

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod disk_key;
 mod reader;
 mod shape;
 mod walks;
@@ -31,10 +32,17 @@ pub fn derive_data(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(input).and_then(data).unwrap_or_else(Error::into_compile_error).into()
 }
 
+/// Lets a type be a key on disk, in the order that `derive(Ord)` gives it.
+#[proc_macro_derive(DiskKey)]
+pub fn derive_disk_key(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    syn::parse(input).and_then(disk_key::derive).unwrap_or_else(Error::into_compile_error).into()
+}
+
 fn state(input: DeriveInput) -> Result<TokenStream> {
     let Data::Struct(body) = &input.data else {
         return Err(Error::new(input.ident.span(), "the state of a service is a struct"));
     };
+    let mut generics = input.generics.clone();
     let (mut names, mut stored, mut rebuilt) = (Vec::new(), Vec::new(), Vec::new());
     for (field, member) in body.fields.iter().zip(body.fields.members()) {
         let (mut name, mut rebuild) = (quote!(#member).to_string(), None::<ExprPath>);
@@ -60,9 +68,15 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
                 get_mut: |state| &mut state.#member,
             }});
             names.push(name);
+            // So a parameter can stand for any kind of table.
+            let ty = &field.ty;
+            if input.generics.type_params().any(|it| it.ident == quote!(#ty).to_string()) {
+                let bound = parse_quote!(#ty: ::coracle::typed::Part<Self>);
+                generics.make_where_clause().predicates.push(bound);
+            }
         }
     }
-    let (name, (parameters, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
+    let (name, (parameters, arguments, bounds)) = (&input.ident, generics.split_for_impl());
     Ok(quote! {
         impl #parameters ::coracle::typed::State for #name #arguments #bounds {
             const FIELDS: &'static [::coracle::typed::Field<Self>] = &[#(#stored),*];

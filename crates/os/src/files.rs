@@ -64,6 +64,15 @@ fn create_new(path: &Path) -> io::Result<fs::File> {
 }
 
 impl Files for OsFiles {
+    #[cfg(feature = "tables")]
+    fn table_engine(
+        &self,
+        folders: runtime::tables::Folders,
+        cache_bytes: u64,
+    ) -> Option<Arc<dyn runtime::tables::Engine>> {
+        Some(Arc::new(crate::tables::LsmEngine::new(folders, cache_bytes)))
+    }
+
     fn open_for_reading(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(OsFile(fs::File::open(path)?)))
     }

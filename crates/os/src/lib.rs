@@ -37,6 +37,8 @@ pub mod read_only;
 mod readiness;
 pub mod signal;
 pub mod systemd;
+#[cfg(feature = "tables")]
+mod tables;
 pub mod thread;
 pub mod udp;
 #[cfg(target_os = "linux")]

@@ -142,6 +142,12 @@ pub trait Background: Send {
     fn run(&mut self, task: Box<dyn FnOnce() + Send>) {
         task();
     }
+
+    /// Like [`Background::run`], for a task that syncs. A simulation delays it as it does a sync.
+    #[doc(hidden)]
+    fn run_with_syncs(&mut self, task: Box<dyn FnOnce() + Send>) {
+        self.run(task);
+    }
 }
 
 /// Creates queues for background jobs, and the event log, whose lines a background thread writes.

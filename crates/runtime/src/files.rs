@@ -12,6 +12,8 @@ use std::sync::Arc;
 use memory::region::Region;
 use wire::time::{EpochNanos, Nanos};
 
+use crate::tables::{Engine, Folders};
+
 /// One entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
@@ -185,6 +187,13 @@ pub trait Files: Send + Sync {
     fn pause(&self, span: Nanos) -> bool {
         let _ = span;
         false
+    }
+
+    /// The storage library for tables on these files. Without one, their rows stay in memory.
+    #[doc(hidden)]
+    fn table_engine(&self, folders: Folders, cache_bytes: u64) -> Option<Arc<dyn Engine>> {
+        let _ = (folders, cache_bytes);
+        None
     }
 
     /// Locks a file and creates it if needed. Returns `None` if the file is already locked, by this

@@ -33,6 +33,8 @@ pub mod random;
 pub mod secret;
 #[doc(hidden)]
 pub mod snapshot_files;
+#[doc(hidden)]
+pub mod tables;
 pub mod utc;
 pub mod wal;
 

@@ -73,6 +73,8 @@ pub(crate) struct DueJob {
     ticket: Ticket,
     job: Job,
     context: JobContext,
+    /// Runs after the job.
+    task: Option<Box<dyn FnOnce() + Send>>,
 }
 
 /// The process that submitted a job, and the files and network that the job uses.
@@ -227,7 +229,7 @@ impl BackgroundCore {
         let extra = extra + self.delays.of(context.host, &job);
         queue.last_due = queue.last_due.max(self.now + delay + extra).max(earliest);
         self.due.push(Reverse((queue.last_due, ticket)));
-        self.jobs.insert(ticket, DueJob { queue: queue_id, ticket, job, context });
+        self.jobs.insert(ticket, DueJob { queue: queue_id, ticket, job, context, task: None });
         ticket
     }
 }
@@ -239,6 +241,7 @@ impl DueJob {
 
     pub(crate) fn perform(self) -> FinishedJob {
         let outcome = self.context.perform(self.job).unwrap_or_else(Outcome::Failed);
+        self.task.into_iter().for_each(|task| task());
         FinishedJob { queue: self.queue, ticket: self.ticket, outcome }
     }
 }
@@ -366,6 +369,16 @@ struct SimBackground {
 }
 
 impl Background for SimBackground {
+    /// A queue that gets such tasks gets no jobs, so nobody misses the outcomes.
+    fn run_with_syncs(&mut self, task: Box<dyn FnOnce() + Send>) {
+        self.poll(&mut |_, _| {});
+        let sync = runtime::files::SyncKind::All;
+        let ticket = self.submit(Job::Sync { files: Vec::new(), sync, directories: Vec::new() });
+        if let Some(job) = lock(&self.core).jobs.get_mut(&ticket) {
+            job.task = Some(task);
+        }
+    }
+
     fn submit(&mut self, job: Job) -> Ticket {
         lock(&self.core).submit(self.id, job, self.context.clone())
     }

@@ -17,6 +17,7 @@ use std::{io, iter};
 
 use runtime::files::{Entry, File, FileLock, Files, Mapping};
 use runtime::random::Rng;
+use runtime::tables::{Engine, Folders};
 
 use crate::crash::Image;
 use crate::disk_faults::DiskFaults;
@@ -328,6 +329,7 @@ fn check_directory(paths: &PathTable, path: &Path) -> io::Result<()> {
 pub(crate) type Mounts = Arc<Mutex<BTreeMap<PathBuf, Vec<u8>>>>;
 
 /// The files of a host, as one process uses them.
+#[derive(Clone)]
 pub(crate) struct SimFiles {
     store: Arc<Store>,
     process: ProcessId,
@@ -369,6 +371,11 @@ fn check_alive(alive: &AtomicBool) -> io::Result<()> {
 }
 
 impl Files for SimFiles {
+    fn table_engine(&self, folders: Folders, _: u64) -> Option<Arc<dyn Engine>> {
+        let (files, reads) = (Arc::new(self.clone()), Arc::default());
+        Some(Arc::new(crate::tables::SimEngine { files, shelf: folders.shelf, reads }))
+    }
+
     fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
         let mounted = lock(&self.mounts).get(path).cloned();
         mounted.map_or_else(|| runtime::files::read_start(&*self.open(path)?, length_max), Ok)

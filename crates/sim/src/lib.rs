@@ -24,6 +24,7 @@ mod network;
 mod network_faults;
 mod schedule;
 mod socket;
+mod tables;
 mod trace;
 pub mod world;
 

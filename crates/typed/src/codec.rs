@@ -46,6 +46,8 @@ pub enum Refusal {
     Unencodable,
     #[error("the service panicked in the command, which has changed nothing")]
     Failed,
+    #[error("the command would take the tables beyond their quota, and has changed nothing")]
+    QuotaExceeded,
 }
 
 impl Refusal {
@@ -58,6 +60,7 @@ impl Refusal {
             Self::Skipped => b"error: skipped",
             Self::Unencodable => b"error: unencodable",
             Self::Failed => b"error: failed",
+            Self::QuotaExceeded => b"error: quota exceeded",
         }
     }
 
@@ -71,6 +74,7 @@ impl Refusal {
             Self::Skipped,
             Self::Unencodable,
             Self::Failed,
+            Self::QuotaExceeded,
         ];
         all.into_iter().find(|it| it.bytes() == answer)
     }

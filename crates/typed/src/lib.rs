@@ -28,6 +28,7 @@ pub use runner::Typed;
 pub use service::{Events, OnTimer, Options, Reports, Service};
 pub use state::State;
 pub use state::data::Data;
+pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
 pub use state::table::Table;
 pub use state::timers::Timers;
@@ -36,6 +37,8 @@ pub use versions::Previous;
 #[doc(hidden)]
 pub use {
     codec::{decode, encode_request},
+    state::disk::{AnyDiskTable, DiskIndex, Scrutiny},
     state::indexed::{Entries, Has, Upkeep},
+    state::table::AnyTable,
     state::{Field, Part, Stored, Unfit, derived, timers::AnyTimers},
 };

@@ -85,10 +85,12 @@ pub trait Events {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
-    /// For how long the answer to a command with a key is kept; an hour by default.
+    /// For how long the answer to a command with a key is kept. By default that is 24 hours. It is
+    /// one hour if `key_bytes` is set, or if the cluster began before format 7.
     pub key_time: Duration,
-    /// Memory for these answers; 256 MiB by default. One principal gets up to three quarters of
-    /// what the others leave. Then its new keys are refused, and none is forgotten early.
+    /// Set this to keep these answers in so much memory, and not on disk. One principal gets up to
+    /// three quarters of what the others leave. Then its new keys are refused, and none is
+    /// forgotten early. Before format 7 they are always in memory, in 256 MiB by default.
     pub key_bytes: usize,
     /// Limits of the reports that are not acknowledged.
     pub reports: OutboxLimits,
@@ -96,6 +98,16 @@ pub struct Options {
     pub report_codec: Codec,
     /// The encoding of events; JSON by default.
     pub event_codec: Codec,
+    /// A command is refused if it lets the tables in memory grow beyond this many bytes, as
+    /// `coracle describe` counts them. By default there is no limit.
+    pub memory_quota: usize,
+    /// The same for the [tables on disk](crate::DiskTable).
+    pub disk_quota: u64,
+    /// Memory for the recent changes of all tables and keys on disk; 64 MiB by default. Up to three
+    /// times as much more waits for a slow disk. It decides no result.
+    pub disk_buffer_bytes: usize,
+    /// Memory for the cache of their files; 192 MiB by default. It decides no result.
+    pub disk_cache_bytes: usize,
 }
 
 impl Default for Options {
@@ -107,6 +119,10 @@ impl Default for Options {
             reports,
             report_codec,
             event_codec: Codec::Json,
+            memory_quota: usize::MAX,
+            disk_quota: u64::MAX,
+            disk_buffer_bytes: 64 << 20,
+            disk_cache_bytes: 192 << 20,
         }
     }
 }

@@ -1,11 +1,10 @@
 //! The rules of the ledger. `decide` checks a command and changes nothing; `apply` cannot fail.
 
-use coracle::typed::{Context, Data, Index, IndexedTable, OnTimer, State, Table, Timers};
+use coracle::typed::{Context, Data, OnTimer, State, Table, Timers};
 use serde::{Deserialize, Serialize};
 
-use super::api::{
-    AccountId, Answer, Command, Entry, Event, HoldId, Payment, Read, Refusal, Split, TransferId,
-};
+use super::api::{AccountId, Answer, Command, Entry, Event, HoldId, Payment, Read, Refusal, Split};
+use super::transfers::{OnDisk, Transfer, Transfers};
 
 /// The account from which money enters the ledger. Only its balance may be negative.
 pub const WORLD: AccountId = 0;
@@ -18,45 +17,26 @@ pub struct Account {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Data)]
-pub struct Transfer {
-    pub sequence: usize,
-    pub time: i64,
-    pub payment: Payment,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Data)]
 struct Hold {
     is_open: bool,
     payment: Payment,
 }
 
-/// Finds a transfer under both of its accounts, in the order of execution.
-pub struct ByAccount;
-
-impl Index for ByAccount {
-    type Row = Transfer;
-    type Key = (AccountId, usize);
-
-    fn keys(Transfer { sequence, payment, .. }: &Transfer) -> impl IntoIterator<Item = Self::Key> {
-        [(payment.from, *sequence), (payment.to, *sequence)]
-    }
-}
-
 #[derive(Default, State)]
-pub struct Ledger<const RULES: u32 = 2> {
+pub struct Ledger<const RULES: u32 = 3, T: Transfers = OnDisk> {
     pub accounts: Table<AccountId, Account>,
-    pub transfers: IndexedTable<TransferId, Transfer, ByAccount>,
+    pub transfers: T,
     holds: Table<HoldId, Hold>,
     expiries: Timers<HoldId>,
 }
 
-impl<const RULES: u32> OnTimer<HoldId> for Ledger<RULES> {
+impl<const RULES: u32, T: Transfers> OnTimer<HoldId> for Ledger<RULES, T> {
     fn on_timer(&mut self, context: &mut Context<'_, Self>, id: HoldId) {
         self.commit(context, Event::Expired { id });
     }
 }
 
-impl<const RULES: u32> Ledger<RULES> {
+impl<const RULES: u32, T: Transfers> Ledger<RULES, T> {
     pub(super) fn run(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -86,7 +66,7 @@ impl<const RULES: u32> Ledger<RULES> {
                 Ok(Event::Opened { first, count })
             }
             Command::Transfer { id, payment } => {
-                refuse_if(self.transfers.contains_key(&id), Refusal::Exists)?;
+                refuse_if(self.transfers.has_any(id..=id), Refusal::Exists)?;
                 let payment = self.check(payment.into())?;
                 Ok(Event::Transferred { entries: vec![Entry { id, time, payment }] })
             }
@@ -96,7 +76,7 @@ impl<const RULES: u32> Ledger<RULES> {
                 Ok(Event::Held { id, payment, expires_at: time + i64::from(for_ms) })
             }
             Command::Capture { id, transfer } => {
-                refuse_if(self.transfers.contains_key(&transfer), Refusal::Exists)?;
+                refuse_if(self.transfers.has_any(transfer..=transfer), Refusal::Exists)?;
                 let payment = self.open_hold(id)?.payment.clone();
                 Ok(Event::Captured { id, entry: Entry { id: transfer, time, payment } })
             }
@@ -106,7 +86,7 @@ impl<const RULES: u32> Ledger<RULES> {
                 refuse_if(to.is_empty(), Refusal::Invalid)?;
                 refuse_if(to.len() > 100, Refusal::Invalid)?;
                 let end = id.checked_add(to.len() as u64).ok_or(Refusal::Invalid)?;
-                refuse_if(self.transfers.range(id..end).next().is_some(), Refusal::Exists)?;
+                refuse_if(self.transfers.has_any(id..=end - 1), Refusal::Exists)?;
                 let share = amount / to.len() as u32;
                 let entries = (id..end).zip(to).map(|(id, to)| {
                     self.check(Payment::new(from, to, amount))?;
@@ -147,18 +127,14 @@ impl<const RULES: u32> Ledger<RULES> {
             }
             Read::Statement { account, limit } => {
                 self.account(account)?;
-                let all = self.transfers.by(ByAccount).range((account, 0)..(account, usize::MAX));
-                let newest = all.rev().take(limit.min(LONGEST_STATEMENT).into());
-                let entries = newest.map(|(&id, it)| Entry {
-                    id,
-                    time: it.time,
-                    payment: it.payment.clone(),
-                });
-                Answer::Statement { entries: entries.collect() }
+                let newest = self.transfers.statement(account);
+                Answer::Statement {
+                    entries: newest.take(limit.min(LONGEST_STATEMENT).into()).collect(),
+                }
             }
             Read::Totals => Answer::Totals {
                 accounts: self.accounts.len(),
-                transfers: self.transfers.len(),
+                transfers: self.transfers.count(),
                 open_holds: self.expiries.deadlines().len() as u64,
             },
         })
@@ -174,10 +150,10 @@ impl<const RULES: u32> Ledger<RULES> {
     }
 
     fn post(&mut self, Entry { id, time, payment }: Entry) {
-        let sequence = self.transfers.len();
+        let sequence = self.transfers.count();
         self.accounts.update(&payment.from, |it| it.balance -= i64::from(payment.amount));
         self.accounts.update(&payment.to, |it| it.balance += i64::from(payment.amount));
-        self.transfers.insert(id, Transfer { sequence, time, payment });
+        self.transfers.add(id, Transfer { sequence, time, payment });
     }
 
     fn close_hold(&mut self, id: HoldId) {

@@ -4,8 +4,9 @@
 use coracle::typed::{Context, Data, QueryContext, Service};
 use serde::{Deserialize, Serialize};
 
-use super::Ledger;
 use super::api::{self, AccountId, Answer, Command, Read};
+
+pub type Ledger = super::Ledger<1, super::v2::InMemory>;
 
 #[derive(Serialize, Deserialize, Data)]
 #[serde(deny_unknown_fields)]
@@ -31,7 +32,7 @@ impl From<NoSplit> for api::Split {
     }
 }
 
-impl Service for Ledger<1> {
+impl Service for Ledger {
     type Command = Command<Payment, NoSplit>;
     type Query = Read;
     type Answer = Answer;

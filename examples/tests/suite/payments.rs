@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coracle::testkit::{Rng, Simulation};
 use coracle::typed::TestService;
-use coracle_examples::payments::Ledger;
 use coracle_examples::payments::api::{Answer, Command, Event, Payment, Read, Split};
+use coracle_examples::payments::{Ledger, v1};
 
 fn command(random: &mut Rng) -> Command {
     let (from, to, amount) = (random.below(3), random.below(4), random.below(50) as u32);
@@ -33,9 +33,10 @@ fn money_feed_and_statements_agree_under_faults_and_through_an_upgrade() {
         .events(|ledger, events| {
             let mut copy: Ledger = Ledger::default();
             events.into_iter().for_each(|event| copy.apply(event));
-            assert_eq!((&copy.accounts, &copy.transfers), (&ledger.accounts, &ledger.transfers));
+            assert_eq!(copy.accounts, ledger.accounts);
+            assert!(copy.transfers.iter().eq(ledger.transfers.iter()));
         })
-        .upgrade_from::<Ledger<1>>()
+        .upgrade_from::<v1::Ledger>()
         .run();
     assert!(summary.queries > 100 && summary.switches == summary.seeds);
 }
@@ -48,7 +49,7 @@ fn what_version_2_adds_is_invalid_until_the_switch_and_holds_and_keys_outlive_th
     let hold = r#"{"op":"hold","id":7,"payment":{"from":0,"to":1,"amount":5},"for_ms":10}"#;
     let memo = r#"{"op":"transfer","id":1,"payment":{"from":0,"to":1,"amount":5,"memo":null}}"#;
     let split = r#"{"op":"split","id":2,"from":0,"to":[1,2],"amount":8}"#;
-    let mut old = TestService::<Ledger<1>>::default();
+    let mut old = TestService::<v1::Ledger>::default();
     assert_eq!([&open, hold.as_bytes()].map(|it| old.request(it)), [DONE; 2]);
     assert_eq!([memo, split, ""].map(|it| old.request(it.as_bytes())), [b"error: invalid"; 3]);
     let mut new = old.upgrade::<Ledger>();

@@ -86,6 +86,7 @@ mod simulation;
 mod state_hashes;
 mod stray_service;
 mod suspension;
+mod tables;
 mod totals;
 mod transfers;
 mod user_events;

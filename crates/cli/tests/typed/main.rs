@@ -5,6 +5,7 @@
 
 mod control;
 mod deletions;
+mod disk;
 mod isolation;
 mod members;
 mod releases;
@@ -35,6 +36,7 @@ macro_rules! tests {
 const TESTS: &[(&str, fn())] = tests![
     upgrade_under_load,
     releases::run,
+    disk::rows_and_keys_outlive_damage_on_all_members_and_the_loss_of_all,
     isolation::a_panic_fails_alone_and_a_repaired_build_agrees,
     isolation::a_fatal_query_ends_one_member,
     isolation::a_revocation_reaches_all_members_and_outlasts_older_files,

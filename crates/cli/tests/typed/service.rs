@@ -121,6 +121,7 @@ pub(crate) fn run(program: &str) -> ExitCode {
         "careless" => typed::run::<Careless>(),
         "lossy" => typed::run::<Lossy>(),
         "dropping" => typed::run::<Dropping>(),
+        "squares" => typed::run::<crate::disk::Squares>(),
         "fees" => typed::run::<Fees>(),
         _ => typed::run::<Sum>(),
     }

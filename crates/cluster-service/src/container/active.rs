@@ -19,6 +19,7 @@
 //! Whenever the service has no log and is behind the module, the state is `Recovering`: the
 //! container replays the missing part from the archive, whatever has ended the stream.
 
+mod snapshots;
 mod waiting;
 
 use client::Handle;
@@ -39,7 +40,7 @@ use crate::feed::Feed;
 use crate::host::Host;
 use crate::host::session::CHANNEL_WAIT_MAX;
 use crate::snapshot::files::SnapshotFiles;
-use crate::snapshot::task::{Progress, SnapshotTask};
+use crate::snapshot::task::SnapshotTask;
 
 /// A module sends a service one join at a time, so only a few commands can be unread.
 const EARLIER_COMMANDS_MAX: usize = 64;
@@ -56,6 +57,22 @@ pub(crate) struct CycleContext<'a> {
     pub(crate) mark: &'a ServiceMark,
     /// Errors that are not in the error log yet.
     pub(crate) pending_errors: &'a mut Vec<String>,
+}
+
+impl CycleContext<'_> {
+    /// When to ask again, if the service may execute nothing now: the driver is still opening the
+    /// channel to a client, or the disk is far behind.
+    #[inline]
+    fn wait(&self, now: Now) -> Option<Nanos> {
+        let channel = self.host.sessions.is_waiting().then(|| now.mono + CHANNEL_WAIT_MAX);
+        channel.or_else(|| self.disk_wait(now))
+    }
+
+    #[inline]
+    fn disk_wait(&self, now: Now) -> Option<Nanos> {
+        let feed = Feed::is_full(self).then(|| now.mono + CHANNEL_WAIT_MAX);
+        feed.or_else(|| self.files.tables.as_ref()?.pause_end(now.mono))
+    }
 }
 
 /// Why a container ends.
@@ -88,6 +105,8 @@ pub(crate) struct Active {
     /// As in the last command to join a log; `None` before the first one.
     is_standby: Option<bool>,
     snapshot: Option<Box<SnapshotTask>>,
+    /// A snapshot for which the log does not wait.
+    background: Option<Box<SnapshotTask>>,
     /// Log position at which the container ends, and whether it acknowledges that to the module.
     termination: Option<(Position, bool)>,
     /// Log position that the container acknowledges once it has read the log up to there.
@@ -128,6 +147,7 @@ impl Active {
             next_join: None,
             is_standby: None,
             snapshot: None,
+            background: None,
             termination: None,
             requested_ack: None,
             commanded_snapshot: None,
@@ -163,7 +183,11 @@ impl Active {
         cycle: &mut CycleContext<'_>,
         now: Now,
     ) -> Result<Work, StopReason> {
+        if let Some(damage) = cycle.host.damage() {
+            return Err(StopReason::Failed(damage.cause.clone()));
+        }
         let work = self.step(cycle, now)?.and(do_background_work(cycle, now)?);
+        let work = work.and(self.step_background(cycle, now)?);
         let queries = self.queries.get_or_insert_with(|| QueryLink::new(cycle.config, cycle.ports));
         queries.connect(cycle.handle, now, cycle.pending_errors);
         Ok(work.and(self.answer_queries(cycle, now)).and(self.serve_feed(cycle, now)))
@@ -250,6 +274,7 @@ impl Active {
         now: Now,
     ) -> Result<Option<Work>, StopReason> {
         let has_other_work = self.snapshot.is_some()
+            || self.background.is_some()
             || self.next_join.is_some()
             || self.termination.is_some()
             || self.requested_ack.is_some()
@@ -358,9 +383,11 @@ impl Active {
             return self.begin_join(cycle, now);
         }
         let mut recovery = recovery.unwrap_or_else(|| Box::new(LogRecovery::new(now)));
-        let (work, is_snapshot_due) = match Feed::is_full(cycle) {
-            true => (Work::NONE.due(now.mono + CHANNEL_WAIT_MAX), false),
-            false => recovery.poll(end, &mut self.incomplete, cycle, now)?,
+        let (work, is_snapshot_due) = match cycle.disk_wait(now) {
+            Some(due) => (Work::NONE.due(due), false),
+            // A snapshot needs the stream of the archive's responses.
+            None if self.background.is_some() => (Work::NONE, false),
+            None => recovery.poll(end, &mut self.incomplete, cycle, now)?,
         };
         // A snapshot needs the stream of the archive's responses, so the recovery begins anew.
         if is_snapshot_due && self.is_standby == Some(false) {
@@ -423,11 +450,9 @@ impl Active {
         cycle: &mut CycleContext<'_>,
         now: Now,
     ) -> Result<Work, StopReason> {
-        // Reads nothing while the driver is still opening the channel to a client, or while the
-        // disk is far behind the feed.
-        if cycle.host.sessions.is_waiting() || Feed::is_full(cycle) {
+        if let Some(due) = cycle.wait(now) {
             self.log = LogState::Reading(reader);
-            return Ok(Work::NONE.due(now.mono + CHANNEL_WAIT_MAX));
+            return Ok(Work::NONE.due(due));
         }
         cycle.host.sessions.send_released();
         let limit = Position(self.commit.get() + self.beyond_commit);
@@ -446,86 +471,6 @@ impl Active {
         }
         let ended = usize::from(progress.end.is_some());
         Ok(Work::done(progress.fragments + ended))
-    }
-
-    fn begin_commanded_snapshot(
-        &mut self,
-        commanded_snapshot: &CommandedSnapshot,
-        cycle: &mut CycleContext<'_>,
-        now: Now,
-    ) -> Result<(), String> {
-        self.log = LogState::None;
-        self.incomplete = IncompleteMessage::default();
-        if commanded_snapshot.is_cancelled {
-            return cycle.link.acknowledge(cycle.host.event.position, cycle.host.event.time, -1);
-        }
-        self.begin_snapshot(commanded_snapshot.rate, cycle, now)
-    }
-
-    /// `rate` limits the recording, in bytes per second; 0 means no limit.
-    fn begin_snapshot(
-        &mut self,
-        rate: i64,
-        cycle: &mut CycleContext<'_>,
-        now: Now,
-    ) -> Result<(), String> {
-        let event = cycle.host.event;
-        if !cycle.host.gate.allows_snapshot() {
-            cycle.pending_errors.push(format!(
-                "snapshot at {} failed: the services of no quorum have confirmed this state in \
-                 time (docs/services/state-hash.md)",
-                event.position.0
-            ));
-            return cycle.link.acknowledge(event.position, event.time, -1);
-        }
-        // A snapshot is skipped if an earlier container crashed or failed while the service wrote
-        // it: another attempt would probably end in the same way. A new container reads the log
-        // from the last complete snapshot, so it may reach several such snapshots again. The mark
-        // file stores the position of only the last one, so all earlier snapshots are skipped too.
-        if cycle.mark.begin_snapshot(event.position) {
-            let task = SnapshotTask::new(rate, now);
-            self.snapshot = Some(Box::new(task));
-            return Ok(());
-        }
-        cycle.pending_errors.push(format!(
-            "snapshot at {} is skipped: the service ended while writing this or a later snapshot",
-            event.position.0
-        ));
-        cycle.link.acknowledge(event.position, event.time, -1)
-    }
-
-    /// Continues a snapshot, and acknowledges it once it has ended. The container reads no log
-    /// until then, so that the whole snapshot belongs to one log position.
-    fn step_snapshot(
-        &mut self,
-        cycle: &mut CycleContext<'_>,
-        now: Now,
-    ) -> Result<Work, StopReason> {
-        let Some(task) = &mut self.snapshot else { return Ok(Work::NONE) };
-        let feed =
-            if task.awaits_feed() { Feed::prepare_snapshot(cycle, now.mono) } else { Ok(true) };
-        let progress = task.poll(cycle.config, cycle.handle, (cycle.host, feed), now);
-        if let Some(cause) = cycle.host.take_failure() {
-            return Err(StopReason::Failed(format!("service: {cause}")));
-        }
-        let event = cycle.host.event;
-        let recording_id = match progress {
-            Progress::Running(work) => return Ok(work),
-            Progress::Recorded(recording_id) => recording_id,
-            Progress::Failed(cause) => {
-                cycle
-                    .pending_errors
-                    .push(format!("snapshot at {} failed: {cause}", event.position.0));
-                // For the module, -1 in place of a recording id means that the snapshot failed.
-                -1
-            }
-        };
-        let duration: Nanos = now.mono - task.started();
-        self.snapshot = None;
-        cycle.mark.end_snapshot();
-        cycle.counters.on_snapshot(duration, cycle.config.snapshot_threshold);
-        cycle.link.acknowledge(event.position, event.time, recording_id)?;
-        Ok(Work::done(1))
     }
 }
 

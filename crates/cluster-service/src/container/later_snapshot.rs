@@ -4,7 +4,6 @@
 //! trial into a new instance of the service. It reads no log meanwhile. If a trial succeeds, module
 //! and container start again, and the module installs that snapshot.
 
-use client::Handle;
 use runtime::{Nanos, Now, Work};
 use wire::cluster::snapshot_join::{
     LaterSnapshotMessage, SnapshotTried, SnapshotWanted, TrySnapshot,
@@ -36,7 +35,8 @@ pub(super) struct LaterSnapshot {
     deadline: Option<Nanos>,
     /// The recording of the present or last trial.
     recording_id: Option<i64>,
-    trial: Option<(Host, SnapshotLoad)>,
+    /// Without the load, it waits for the files of the snapshot.
+    trial: Option<(Host, Option<SnapshotLoad>)>,
 }
 
 impl Container {
@@ -94,7 +94,7 @@ impl Container {
             Ok(Some(LaterSnapshotMessage::TrySnapshot(it))) if it.service_id == service_id => {
                 self.on_module_answer(&mut stage, running)?;
                 if stage.recording_id.replace(it.recording_id) != Some(it.recording_id) {
-                    stage.trial = Some(self.begin_trial(&it, &handle)?);
+                    stage.trial = Some(self.begin_trial(&it, running)?);
                 }
             }
             Ok(Some(LaterSnapshotMessage::SnapshotNotFound(it))) if it.service_id == service_id => {
@@ -115,7 +115,7 @@ impl Container {
                 false => self.fail_start(stage.cause, running, now),
             };
         }
-        work = work.and(self.step_trial(&mut stage, &handle, now));
+        work = work.and(self.step_trial(&mut stage, running, now));
         Ok((Stage::LaterSnapshot(stage), work.due(now.mono + POLL_INTERVAL)))
     }
 
@@ -137,27 +137,38 @@ impl Container {
     fn begin_trial(
         &mut self,
         request: &TrySnapshot,
-        handle: &Handle,
-    ) -> Result<(Host, SnapshotLoad), String> {
+        running: &Running,
+    ) -> Result<(Host, Option<SnapshotLoad>), String> {
         let service = self.host.new_service().ok_or("new_instance has returned no service")?;
         let mut host = Host::new(service, &self.config);
-        host.set_aeron(handle.clone());
+        host.set_aeron(running.handle.clone());
+        if let Some(tables) = &running.files.tables {
+            host.open_store(&*self.ports.files, tables.folders.clone(), true);
+        }
         host.gate = Gate::new(self.host.gate.build(), None);
         host.event.position = Position(request.log_position);
         host.event.time = request.timestamp;
         host.event.leadership_term_id = request.leadership_term_id;
-        Ok((host, SnapshotLoad::new(request.recording_id)))
+        Ok((host, Some(SnapshotLoad::new(request.recording_id))))
     }
 
-    fn step_trial(&mut self, stage: &mut LaterSnapshot, handle: &Handle, now: Now) -> Work {
+    fn step_trial(&mut self, stage: &mut LaterSnapshot, running: &mut Running, now: Now) -> Work {
         let (Some((host, load)), Some(recording_id)) = (&mut stage.trial, stage.recording_id)
         else {
             return Work::NONE;
         };
-        let result = match load.poll((&self.config, handle), host, &mut self.pending_errors, now) {
-            Ok(Some(work)) => return work,
-            Ok(None) => self.start_on_trial(host),
-            Err(cause) => Err(cause),
+        let (context, errors) = ((&self.config, &running.handle), &mut self.pending_errors);
+        let loaded = load.as_mut().map_or(Ok(None), |it| it.poll(context, host, errors, now));
+        load.take_if(|_| matches!(loaded, Ok(None)));
+        let result = match (loaded, running.files.tables.as_mut()) {
+            (Ok(Some(work)), _) => return work,
+            (Ok(None), Some(tables)) => match tables.prepare_start(recording_id, host) {
+                true => self.start_on_trial(host),
+                false if tables.is_start_hopeless() => Err("no member gives its files".into()),
+                false => return Work::NONE,
+            },
+            (Ok(None), None) => self.start_on_trial(host),
+            (Err(cause), _) => Err(cause),
         };
         stage.trial = None;
         let cause = result.err().map(|it| format!("snapshot: {it}")).unwrap_or_default();

@@ -9,6 +9,7 @@ use client::{
 };
 use wire::cluster::Role;
 use wire::cluster::feed::FeedSources;
+use wire::cluster::files::KeptSnapshots;
 use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::RulesReport;
 use wire::cluster::service::{ServiceAck, ToService, reserved_value_of};
@@ -24,6 +25,8 @@ use crate::requests::Requests;
 /// before it sends more commands, so the queue is normally short. The limit is reached only if the
 /// module does not read its stream.
 const ACKS_MAX: usize = 16;
+/// The newest one may be followed by those of an earlier module.
+const KEPT_SNAPSHOTS_MAX: usize = 64;
 /// Length of an encoded acknowledgement in bytes.
 const ACK_LENGTH: usize = 44;
 
@@ -34,6 +37,11 @@ pub(crate) struct ModuleLink {
     assembler: FragmentAssembler,
     acks: VecDeque<ServiceAck>,
     next_ack_id: i64,
+    /// Commands that were read before the service could take them.
+    unread: VecDeque<ModuleCommand>,
+    /// The last `FeedSources`, and the last few `KeptSnapshots`, until the tables take them.
+    pub(crate) sources: Option<Vec<u8>>,
+    pub(crate) kept_snapshots: VecDeque<Vec<u8>>,
     service_id: i32,
 }
 
@@ -122,6 +130,9 @@ impl ModuleLink {
             assembler: FragmentAssembler::new(),
             acks: VecDeque::with_capacity(ACKS_MAX),
             next_ack_id: 0,
+            unread: VecDeque::new(),
+            sources: None,
+            kept_snapshots: VecDeque::new(),
             service_id: service,
         }
     }
@@ -209,6 +220,20 @@ impl ModuleLink {
     /// Returns the next command of the module, if there is one. Skips lists of members: the module
     /// sends them on the same stream, to answer tools.
     pub(crate) fn poll(&mut self) -> Result<Option<ModuleCommand>, String> {
+        self.unread.pop_front().map_or_else(|| self.read(), |command| Ok(Some(command)))
+    }
+
+    /// Reads what the tables need before the service starts. Reports of skips are repeated, and the
+    /// other commands wait.
+    pub(crate) fn read_ahead(&mut self) -> Result<(), String> {
+        match self.read()? {
+            None | Some(ModuleCommand::FeedSources(_) | ModuleCommand::Skip(_)) => {}
+            Some(command) => self.unread.push_back(command),
+        }
+        Ok(())
+    }
+
+    fn read(&mut self) -> Result<Option<ModuleCommand>, String> {
         let (mut command, mut failure) = (None, None);
         let assembler = &mut self.assembler;
         self.subscription.controlled_poll(10, |fragment| {
@@ -217,6 +242,11 @@ impl ModuleLink {
                 return Action::Abort;
             }
             assembler.on_fragment_controlled(fragment, |message| {
+                if KeptSnapshots::decode(message.payload()).is_ok() {
+                    let kept = &mut self.kept_snapshots;
+                    kept.drain(..kept.len().saturating_sub(KEPT_SNAPSHOTS_MAX - 1));
+                    kept.push_back(message.payload().to_vec());
+                }
                 match decode_command(message.payload()) {
                     Ok(None) => return Action::Continue,
                     Ok(decoded) => command = decoded,
@@ -225,6 +255,9 @@ impl ModuleLink {
                 Action::Break
             })
         });
+        if let Some(ModuleCommand::FeedSources(bytes)) = &command {
+            self.sources = Some(bytes.clone());
+        }
         failure.map_or(Ok(command), Err)
     }
 

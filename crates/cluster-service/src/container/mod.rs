@@ -4,7 +4,7 @@
 //! Connecting   connects to the driver
 //! Preparing    adds streams and counters
 //! Recovering   waits for two counters of the module: where to start, and the commit position
-//! Loading      restores the snapshot, if there is one
+//! Loading      restores the snapshot, if there is one, and then awaits its files
 //! Active       reads the log
 //! Ending       sends the last acknowledgements, then halts
 //! ```
@@ -18,6 +18,7 @@ pub(crate) mod active;
 pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod event_log;
+mod files;
 mod later_snapshot;
 pub(crate) mod link;
 pub(crate) mod log_reader;
@@ -58,6 +59,7 @@ use crate::managed::read_skips;
 use crate::service::ClusteredService;
 use crate::snapshot::archive::SnapshotLoad;
 use crate::snapshot::files::SnapshotFiles;
+use crate::tables::Tables;
 
 /// The cause with which a container ends if its service has to start again from another snapshot,
 /// and has no [`ClusteredService::new_instance`].
@@ -95,6 +97,10 @@ pub struct Container {
     commit: Option<CommitPosition>,
     /// The receipt that this build had left, and has removed for the time that it runs.
     earlier_receipt: Option<Receipt>,
+    /// Those of a typed service, outside the phase `Running`.
+    tables: Option<Box<Tables>>,
+    /// How often in a row the service has started again for damaged tables, and when it last has.
+    damage_reloads: (u32, Nanos),
 }
 
 enum Phase {
@@ -120,6 +126,7 @@ struct Running {
 enum Stage {
     Recovering { search_at: Nanos },
     Loading { commit: CommitPosition, load: Box<SnapshotLoad> },
+    AwaitingFiles { commit: CommitPosition, recording_id: i64 },
     Active(Box<Active>),
     LaterSnapshot(Box<LaterSnapshot>),
     Reload(Box<Reload>),
@@ -132,7 +139,7 @@ impl Stage {
             Self::Recovering { .. } | Self::LaterSnapshot(_) | Self::Reload(_) => {
                 Activity::AwaitingModule
             }
-            Self::Loading { .. } => Activity::LoadingSnapshot,
+            Self::Loading { .. } | Self::AwaitingFiles { .. } => Activity::LoadingSnapshot,
             Self::Active(active) if active.is_taking_snapshot() => Activity::TakingSnapshot,
             Self::Active(_) => Activity::Active,
             Self::Ending { .. } => Activity::Ending,
@@ -170,6 +177,11 @@ impl Container {
             .map_err(|source| MarkFileError::Io { path: receipt::path(&config), source })?;
         let phase = Phase::Connecting(Box::new(Client::connect(aeron.clone(), ports, now)));
         Ok(Self {
+            tables: host
+                .managed()
+                .and_then(|it| it.disk_memory())
+                .map(|_| Box::new(Tables::new(&config, ports, now))),
+            damage_reloads: (0, now.mono),
             config,
             aeron,
             ports: ports.clone(),
@@ -213,7 +225,10 @@ impl Container {
                     && is_restart_requested(&running.handle, self.config.cluster_id)
                 {
                     match self.host.new_service() {
-                        Some(service) => return Ok(self.restart(service, now)),
+                        Some(service) => {
+                            self.tables = running.files.tables.take();
+                            return Ok(self.restart(service, now));
+                        }
                         None => work = Err(failed(RESTART_NEEDED)),
                     }
                 }
@@ -231,6 +246,10 @@ impl Container {
     fn restart(&mut self, service: Box<dyn ClusteredService>, now: Now) -> Work {
         self.mark.end_snapshot();
         self.terminate_service(now);
+        if let Some(tables) = &mut self.tables {
+            tables.reset(&self.config);
+            self.host.damage().into_iter().for_each(|it| tables.shelf.suspect(&it.suspects));
+        }
         let earlier = std::mem::replace(&mut self.host, Host::new(service, &self.config));
         (self.host.gate, self.host.receipts) =
             (Gate::new(earlier.gate.build(), None), earlier.receipts);
@@ -296,6 +315,7 @@ impl Container {
         };
         running.stage = stage;
         let served = running.files.serve((&self.config, &handle), now, &mut self.pending_errors);
+        let served = served.and(self.keep_tables(running, now));
         self.events.on_pass(running.stage.activity(), self.host.event.role, now);
         self.record_pending_errors(&mut running.counters, now);
         if client_work.done > 0 || !matches!(running.stage, Stage::Active(_)) {
@@ -350,7 +370,9 @@ impl Container {
                 Ok((Stage::Recovering { search_at: at }, Work::NONE.due(at)))
             }
             Stage::Recovering { .. } => self.recover(running, handle, now),
-            Stage::Loading { commit, .. } if !commit.is_alive(handle) => {
+            Stage::Loading { commit, .. } | Stage::AwaitingFiles { commit, .. }
+                if !commit.is_alive(handle) =>
+            {
                 Err(StopReason::ModuleEnded)
             }
             Stage::Loading { commit, mut load } => {
@@ -360,24 +382,16 @@ impl Container {
                     &mut self.pending_errors,
                     now,
                 ) {
-                    Ok(None) => self.start(commit, running, handle, now),
+                    Ok(None) => self.await_files((commit, load.recording_id), running, now),
                     Ok(Some(work)) => Ok((Stage::Loading { commit, load }, work)),
                     Err(error) => self.fail_start(format!("snapshot: {error}"), running, now),
                 }
             }
+            Stage::AwaitingFiles { commit, recording_id } => {
+                self.await_files((commit, recording_id), running, now)
+            }
             Stage::Active(mut active) => {
-                let mut cycle = CycleContext {
-                    config: &self.config,
-                    ports: &self.ports,
-                    handle,
-                    host: &mut self.host,
-                    link: &mut running.link,
-                    files: &mut running.files,
-                    counters: &mut running.counters,
-                    mark: &self.mark,
-                    pending_errors: &mut self.pending_errors,
-                };
-                let work = active.do_work(&mut cycle, now)?;
+                let work = active.do_work(&mut self.cycle(running), now)?;
                 Ok((Stage::Active(active), work))
             }
             Stage::LaterSnapshot(stage) => self.step_later_snapshot(stage, running, now),
@@ -457,7 +471,8 @@ impl Container {
         running: &mut Running,
         now: Now,
     ) -> Result<(Stage, Work), StopReason> {
-        if let Some(stage) = self.seek_later_snapshot(&cause, false, now) {
+        let reload = self.ask_for_reload(&cause, now);
+        if let Some(stage) = reload.or_else(|| self.seek_later_snapshot(&cause, false, now)) {
             return Ok((stage, Work::done(1)));
         }
         let event = self.host.event;

@@ -67,12 +67,15 @@ impl Container {
         let handle = client.handle();
         self.host.set_aeron(handle.clone());
         self.client.set(client);
+        if let Some(tables) = &self.tables {
+            self.host.open_store(&*self.ports.files, tables.folders.clone(), true);
+        }
         self.phase = Phase::Running(Box::new(Running {
             handle,
             counters,
             gauges: GaugeCounters::default(),
             link: ModuleLink::new(publication, subscription, self.config.service_id),
-            files: SnapshotFiles::new(&self.config, &self.ports),
+            files: SnapshotFiles::new(&self.config, &self.ports, self.tables.take()),
             stalls: StallTracker::new(self.config.cycle_threshold),
             full_pass_timer: FullPassTimer::relaxed(),
             stage: Stage::Recovering { search_at: now.mono },

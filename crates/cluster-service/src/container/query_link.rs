@@ -337,6 +337,7 @@ fn execute(
     let query = Query { message, principal, position: host.event.position, time: host.event.time };
     answer.clear();
     let (status, reason) = match host.query(&query, answer) {
+        _ if host.damage().is_some() => (AnswerStatus::Unavailable, "a table is damaged".into()),
         Ok(Ok(())) if answer.len() <= max => return AnswerStatus::Answered,
         Ok(Ok(())) => (AnswerStatus::Refused, QueryError::describe_too_long(answer.len(), max)),
         Ok(Err(error @ QueryError::Unsupported)) => (AnswerStatus::Unsupported, error.to_string()),

@@ -1,5 +1,6 @@
-//! The stage of a container whose service has executed what the log later calls failed or skipped.
-//! The module and all its services start again, and the container remembers the verdict.
+//! The stage of a container whose service has executed what the log later calls failed or skipped,
+//! or has met a damaged table. The module and all its services start again, and the container
+//! remembers the verdict or checks the files.
 
 use runtime::{Nanos, Now, Work};
 use wire::cluster::fingerprint::ReloadWanted;
@@ -13,6 +14,10 @@ const TIMEOUT: Nanos = Nanos::from_secs(30);
 /// A replay finds older verdicts by itself.
 const MISSED_MAX: usize = 1024;
 
+/// The container ends after so many reloads for damage, each within a minute of the one before.
+const DAMAGE_RELOADS_MAX: u32 = 8;
+const DAMAGE_INTERVAL: Nanos = Nanos::from_secs(60);
+
 pub(super) struct Reload {
     commit: CommitPosition,
     cause: String,
@@ -22,20 +27,29 @@ pub(super) struct Reload {
 impl Container {
     /// The stage that follows a failure of the service, if a reload helps.
     pub(super) fn ask_for_reload(&mut self, cause: &str, now: Now) -> Option<Stage> {
-        let verdict = self.host.failures.missed.take().filter(|it| !self.missed.contains(it))?;
+        let reason = self.note_damage(now.mono).or_else(|| self.note_missed_verdict())?;
         let commit = self.commit.take()?;
-        self.missed.truncate(MISSED_MAX - 1);
-        self.missed.insert(0, verdict);
         self.host.sessions.disconnect_all();
         let request = ReloadWanted { service_id: self.config.service_id };
         self.host.requests.push(&request, self.host.event.position);
-        self.pending_errors.push(
-            "the service starts again from its snapshot: it has executed an event that has failed \
-             or was skipped on the other members"
-                .to_string(),
-        );
+        self.pending_errors.push(format!("the service starts again from its snapshot: {reason}"));
         let (cause, deadline) = (cause.to_string(), now.mono + TIMEOUT);
         Some(Stage::Reload(Box::new(Reload { commit, cause, deadline })))
+    }
+
+    fn note_missed_verdict(&mut self) -> Option<String> {
+        let verdict = self.host.failures.missed.take().filter(|it| !self.missed.contains(it))?;
+        self.missed.truncate(MISSED_MAX - 1);
+        self.missed.insert(0, verdict);
+        Some("it has executed an event that has failed or was skipped on the other members".into())
+    }
+
+    fn note_damage(&mut self, now: Nanos) -> Option<String> {
+        let (cause, (count, last)) = (self.host.damage()?.cause.clone(), self.damage_reloads);
+        self.damage_reloads = (if now < last + DAMAGE_INTERVAL { count + 1 } else { 1 }, now);
+        // A query or a flush may have found it, and the service must not be called again.
+        self.host.failure = Some(cause);
+        self.host.take_failure().filter(|_| self.damage_reloads.0 <= DAMAGE_RELOADS_MAX)
     }
 
     pub(super) fn step_reload(

@@ -1,35 +1,29 @@
-//! [`Fetcher`]: sends the requests of a keeper to the consensus module, and receives the pieces.
+//! [`Fetcher`]: asks members of this or an earlier version for the files that a keeper lacks.
 
-use client::{FragmentAssembler, ImageEvent, Resource, Subscription};
 use runtime::snapshot_files::Wanted;
 use runtime::{Nanos, Now, Work};
-use wire::cluster::feed::{FeedSources, encoded};
-use wire::cluster::files::{FileKind, FilePiece, FileRequest};
-use wire::message::Message as _;
-use wire::position::StreamId;
-use wire::uri::{ChannelUri, key};
+use wire::cluster::feed::FeedSources;
+use wire::cluster::files::{FileKind, FilePiece};
 
 use super::earlier::EarlierSource;
 use crate::container::active::CycleContext;
+use crate::snapshot::piece_stream::PieceStream;
 
-/// The subscription has a port of its own, so any stream will do.
-const PIECE_STREAM: StreamId = StreamId(1);
-const FRAGMENT_LIMIT: usize = 64;
 /// A member is no longer asked as one of an earlier version after this time without use.
 const EARLIER_IDLE_TIME: Nanos = Nanos::from_secs(3);
 
 /// What the consensus module has said about the members.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Sources {
+pub(crate) struct Sources {
     /// Any port of this machine.
-    pub(super) own_channel: String,
-    pub(super) ingress_stream_id: i32,
+    pub(crate) own_channel: String,
+    pub(crate) ingress_stream_id: i32,
     /// The id and the ingress endpoint of each other member.
-    pub(super) endpoints: Vec<(i32, String)>,
+    pub(crate) endpoints: Vec<(i32, String)>,
 }
 
 impl Sources {
-    pub(super) fn new(message: &FeedSources<'_>) -> Self {
+    pub(crate) fn new(message: &FeedSources<'_>) -> Self {
         let [own, others] = [message.own_endpoint, message.endpoints].map(String::from_utf8_lossy);
         let host = own.rsplit_once(':').map_or("", |(host, _)| host);
         let entries = others.split(',').filter_map(|it| it.split_once('='));
@@ -44,34 +38,29 @@ impl Sources {
 /// Exists while files are lacking.
 pub(super) struct Fetcher {
     pub(super) sources: Sources,
-    /// From the first request on.
-    pieces: Option<Resource<Subscription>>,
-    assembler: FragmentAssembler,
-    /// Until the subscription has its port.
-    unsent: Option<Wanted>,
+    pieces: PieceStream,
     last_correlation_id: Option<i64>,
     earlier: Option<EarlierSource>,
 }
 
 impl Fetcher {
     pub(super) fn new(sources: Sources) -> Self {
-        let (pieces, unsent, last_correlation_id, earlier) = Default::default();
-        let assembler = FragmentAssembler::new();
-        Self { sources, pieces, assembler, unsent, last_correlation_id, earlier }
+        let pieces = PieceStream::new(FileKind::Events);
+        Self { sources, pieces, last_correlation_id: None, earlier: None }
     }
 
     pub(super) fn poll(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
         if let Some(wanted) = cycle.files.keeper(now.mono).take_request() {
             self.ask_as_earlier(&wanted, cycle, now);
-            self.pieces.get_or_insert_with(|| {
-                let channel = format!("{}|elastic=true", self.sources.own_channel);
-                let channel = cycle.handle.open_to("member", &channel);
-                Resource::Requested(cycle.handle.add_subscription(&channel, PIECE_STREAM))
-            });
-            self.unsent = Some(wanted);
+            self.pieces.ask(wanted, &self.sources.own_channel, cycle.handle);
         }
-        let work = self.exchange(cycle, now.mono);
+        let sent = usize::from(self.pieces.send(cycle));
         let keeper = cycle.files.keeper(now.mono);
+        let received = self.pieces.receive(|piece| {
+            self.earlier.take_if(|it| it.is_asked(piece.correlation_id));
+            keeper.on_piece(piece, now.mono);
+        });
+        let work = Work::done(sent + received);
         let earlier =
             self.earlier.as_mut().filter(|it| now.mono < it.last_used + EARLIER_IDLE_TIME);
         let on_piece = |piece: &FilePiece<'_>| keeper.on_piece(piece, now.mono);
@@ -90,54 +79,5 @@ impl Fetcher {
             self.earlier = EarlierSource::connect(source, (cycle.config, cycle.handle), now);
         }
         self.earlier.iter_mut().for_each(|it| it.ask(wanted, now.mono));
-    }
-
-    fn exchange(&mut self, cycle: &mut CycleContext<'_>, now: Nanos) -> Work {
-        let subscription = match self.pieces.as_mut().map(Resource::poll) {
-            Some(Ok(Some(subscription))) => subscription,
-            Some(Err(error)) => {
-                cycle.pending_errors.push(format!("cannot receive files of the feed: {error}"));
-                self.pieces = None;
-                return Work::NONE;
-            }
-            Some(Ok(None)) | None => return Work::NONE,
-        };
-        let mut done = 0;
-        if let Some(Wanted { correlation_id, source_id, name }) = &self.unsent
-            && let Some(channel) = subscription.resolved_channel()
-            && let Ok(uri) = ChannelUri::parse(&channel)
-        {
-            let response_channel = uri.without(key::PEER).without(key::ELASTIC).to_string();
-            let request = FileRequest {
-                correlation_id: *correlation_id,
-                offset: 0,
-                cluster_id: cycle.config.cluster_id,
-                member_id: -1,
-                source_id: *source_id,
-                service_id: cycle.config.service_id,
-                kind: FileKind::Events,
-                response_stream_id: PIECE_STREAM.0,
-                name: name.as_bytes(),
-                response_channel: response_channel.as_bytes(),
-            };
-            if cycle.link.try_send(&encoded(&request), cycle.host.event.position) {
-                (self.unsent, done) = (None, 1);
-            }
-        }
-        let keeper = cycle.files.keeper(now);
-        subscription.poll_image_events(|event| {
-            if let ImageEvent::Unavailable(image) = event {
-                self.assembler.remove(image.session_id());
-            }
-        });
-        done += subscription.poll(FRAGMENT_LIMIT, |fragment| {
-            self.assembler.on_fragment(fragment, |message| {
-                if let Ok(piece) = FilePiece::decode(message.payload()) {
-                    self.earlier.take_if(|it| it.is_asked(piece.correlation_id));
-                    keeper.on_piece(&piece, now);
-                }
-            });
-        });
-        Work::done(done)
     }
 }

@@ -6,7 +6,7 @@
 //! ```
 
 mod earlier;
-mod fetcher;
+pub(crate) mod fetcher;
 pub(crate) mod reads;
 pub(crate) mod tail;
 

@@ -4,6 +4,7 @@
 //! `log_reader` reads the log and passes the events to the host. The host uses the driver only to
 //! open the channels to clients.
 
+mod disk;
 pub(crate) mod failures;
 mod held;
 mod past;
@@ -33,6 +34,7 @@ use wire::position::{Position, SessionId};
 
 use crate::cluster::{Cluster, Event, Gauges};
 use crate::container::config::Config;
+use crate::disk::Store;
 use crate::feed::tail::Tail;
 use crate::fingerprints::receipt::Receipts;
 use crate::fingerprints::{Gate, State};
@@ -46,6 +48,7 @@ use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId
 use crate::snapshot::pieces::Joiner;
 use crate::state::hash::next_hash_time;
 use crate::state::timeline::Timeline;
+use crate::tables::Pin;
 
 /// What to do after an event has been handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,11 @@ pub(crate) struct Host {
     pub(crate) timeline: Timeline,
     /// The files of the snapshot that is loaded, or written.
     pub(crate) files: FileList,
+    /// `None` unless the service may have tables on disk.
+    pub(crate) store: Option<Store>,
+    /// Its versions at the last requests for snapshots, the newest first.
+    pub(crate) pins: Vec<Pin>,
+    pub(crate) has_new_pin: bool,
     /// Used while a snapshot is loaded.
     pub(crate) pieces: Joiner,
     pub(crate) failure: Option<String>,
@@ -129,6 +137,9 @@ impl Host {
             tail: Tail::default(),
             timeline: Timeline::default(),
             files: FileList::default(),
+            store: None,
+            pins: Vec::new(),
+            has_new_pin: false,
             pieces: Joiner::default(),
             failure: None,
             is_running: false,
@@ -201,6 +212,10 @@ impl Host {
 
     #[cold]
     fn on_panic(&mut self, method: &dyn Display, panic: &(dyn Any + Send)) {
+        if let Some(damage) = self.damage() {
+            self.failure = Some(damage.cause.clone());
+            return self.handler_mark.set(0);
+        }
         let (position, text) = (self.event.position.0, panic_text(panic));
         let mut cause = format!("panicked in {method} at log position {position}: {text}");
         if let Some(position) = self.managed().and_then(|it| it.failed_at()) {
@@ -523,6 +538,8 @@ impl Host {
         self.event.time = event.timestamp;
         if event.action == ClusterAction::Resume {
             self.on_outage(last);
+        } else if event.action == ClusterAction::Snapshot {
+            self.on_snapshot_request();
         }
         // No fingerprint follows in an idle log, and the member is ready only after such a vote.
         if !self.gate.is_open() {

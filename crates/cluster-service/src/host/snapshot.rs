@@ -11,6 +11,15 @@ impl Host {
         self.has_unfinished_snapshot
     }
 
+    /// See [`Managed::freeze`](crate::managed::Managed::freeze).
+    pub(crate) fn freeze(&mut self) -> bool {
+        let mut is_frozen = false;
+        // The snapshot meets a panic again, and reports it.
+        let _ = self.try_call(|it, _| is_frozen = it.as_managed().is_some_and(|it| it.freeze()));
+        self.has_unfinished_snapshot |= is_frozen;
+        is_frozen
+    }
+
     pub(crate) fn abandon_snapshot(&mut self) {
         let mut is_abandoned = !self.has_unfinished_snapshot;
         if !is_abandoned {

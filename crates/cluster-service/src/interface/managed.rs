@@ -14,6 +14,7 @@ use wire::position::Position;
 
 pub use super::handler_mark::{HandlerMark, unfinished_handlers};
 use crate::StateHasher;
+use crate::disk::{Store, Visit};
 use crate::requests::Requests;
 
 /// In the cluster directory: a log position or a [`skipped_value`] in each line. `coracle skip`
@@ -75,6 +76,23 @@ pub trait Managed {
     fn release_state(&self) -> Option<ReleaseState> {
         None
     }
+    /// The bytes for the buffers and for the cache of tables on disk; `None` to keep all in memory.
+    fn disk_memory(&self) -> Option<[usize; 2]> {
+        None
+    }
+    /// Precedes the records of a snapshot.
+    fn set_store(&mut self, store: Store) {
+        let _ = store;
+    }
+    /// Passes on each map of the state.
+    fn for_each_disk_map(&mut self, visit: &mut Visit<'_>) {
+        let _ = visit;
+    }
+    /// Makes the next snapshot one of the present state, although events come between its calls.
+    /// Returns false if the service cannot do that.
+    fn freeze(&mut self) -> bool {
+        false
+    }
 }
 
 /// What a service tells its consensus module, besides its rules. It is no part of the state.
@@ -89,7 +107,7 @@ pub struct ReleaseState {
     pub refusal: Option<String>,
     /// The log alone does not lead beyond this position, so a later snapshot is needed; 0 for none.
     pub gap_position: i64,
-    /// In the order of `Limit::ALL`.
+    /// In the order of `Limit::KNOWN`.
     pub limits: Vec<LimitState>,
 }
 
@@ -105,6 +123,12 @@ impl TableSize {
     #[must_use]
     pub const fn new(rows: usize, bytes: usize) -> Self {
         Self { rows, bytes }
+    }
+
+    /// What a quota counts.
+    #[must_use]
+    pub const fn bytes(self) -> usize {
+        self.bytes
     }
 }
 

@@ -83,6 +83,7 @@ impl Archive {
 
 /// A snapshot that is being loaded.
 pub(crate) struct SnapshotLoad {
+    pub(crate) recording_id: i64,
     playback: Playback,
     progress: LoadProgress,
     assembler: ImageAssembler,
@@ -91,6 +92,7 @@ pub(crate) struct SnapshotLoad {
 impl SnapshotLoad {
     pub(crate) fn new(recording_id: i64) -> Self {
         Self {
+            recording_id,
             playback: Playback::of_snapshot(recording_id),
             progress: LoadProgress::default(),
             assembler: ImageAssembler::new(),
@@ -177,6 +179,12 @@ impl SnapshotRecording {
             writing: None,
             limit: ProgressLimit::new(config.archive_timeout),
         })
+    }
+
+    /// The id of the recording, until the service begins to write.
+    pub(crate) fn unbegun_id(&self) -> Option<i64> {
+        let (_, recorded) = self.writing.as_ref().filter(|(writing, _)| !writing.has_begun)?;
+        Some(recorded.recording_id())
     }
 
     /// One pass. The inner result is `Ok` with the id of the recording once the whole snapshot is

@@ -9,7 +9,8 @@ use client::{ExclusivePublication, FragmentAssembler, Handle, OfferError, Resour
 use runtime::snapshot_files::{Keeper, Stored, Task};
 use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::files::{
-    FileKind, FilePiece, FileRequest, PIECE_LENGTH_MAX, PieceStatus, feed_folder, request_stream,
+    FileKind, FilePiece, FileRequest, PIECE_LENGTH_MAX, PieceStatus, TableFile, feed_folder,
+    request_stream,
 };
 use wire::cluster::query::encode_into;
 use wire::message::Message as _;
@@ -18,6 +19,7 @@ use wire::uri::{ChannelUri, key};
 
 use crate::container::config::Config;
 use crate::container::query_link::Stream;
+use crate::tables::Tables;
 
 const FRAGMENT_LIMIT: usize = 16;
 /// Members, standbys and backups that are answered at the same time. Others ask again.
@@ -37,6 +39,8 @@ pub(crate) struct SnapshotFiles {
     bytes_per_second: i64,
     /// From the first event or request on.
     pub(crate) keeper: Option<Box<Keeper>>,
+    /// `None` unless the service is typed.
+    pub(crate) tables: Option<Box<Tables>>,
     requests: Stream<Subscription>,
     assembler: FragmentAssembler,
     askers: Vec<Asker>,
@@ -62,13 +66,14 @@ struct Answer {
 }
 
 impl SnapshotFiles {
-    pub(crate) fn new(config: &Config, ports: &Ports) -> Self {
+    pub(crate) fn new(config: &Config, ports: &Ports, tables: Option<Box<Tables>>) -> Self {
         let parent = config.feed_directory.as_ref().unwrap_or(&config.directory);
         Self {
             ports: ports.clone(),
             folder: parent.join(feed_folder(config.service_id)),
             bytes_per_second: config.feed_rate,
             keeper: None,
+            tables,
             requests: Stream::RequestAt(Nanos(i64::MIN)),
             assembler: FragmentAssembler::new(),
             askers: Vec::new(),
@@ -144,11 +149,15 @@ impl SnapshotFiles {
             return;
         }
         let opened = match kind {
-            FileKind::Events => self.keeper(now).open(name),
+            FileKind::Events => self.keeper(now).open(name).map(|(span, task)| (span.name(), task)),
+            FileKind::Table => match (&mut self.tables, TableFile::parse(name)) {
+                (Some(tables), Some(file)) => Ok((file.name(), tables.shelf.open(file))),
+                _ => Err(PieceStatus::Missing),
+            },
             _ => Err(PieceStatus::Unavailable),
         };
         let (name, reading, status) = match opened {
-            Ok((span, task)) => (span.name(), Some(task), PieceStatus::Stored),
+            Ok((name, task)) => (name, Some(task), PieceStatus::Stored),
             Err(status) => (String::new(), None, status),
         };
         let (bytes, offset) = (Vec::new(), usize::try_from(offset).unwrap_or(0));
@@ -184,7 +193,7 @@ impl Asker {
             return Err(None);
         }
         let publication = self.publication.poll().map_err(|error| {
-            (!error.is_temporary()).then(|| format!("cannot send files of the feed: {error}"))
+            (!error.is_temporary()).then(|| format!("cannot send files of a snapshot: {error}"))
         })?;
         let (Some(publication), Some(answer)) = (publication, &mut self.answer) else {
             return Ok(None);

@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub(crate) mod container_part;
 pub(crate) mod files;
+pub(crate) mod piece_stream;
 pub(crate) mod pieces;
 pub(crate) mod progress_limit;
 mod records;

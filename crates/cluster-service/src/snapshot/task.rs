@@ -19,6 +19,7 @@
 
 use client::Handle;
 use runtime::{Nanos, Now, Work};
+use wire::position::Position;
 
 use crate::container::config::Config;
 use crate::host::Host;
@@ -33,6 +34,7 @@ const CANCELLED: &str = "cancelled because of an election or a shutdown";
 
 /// A snapshot in progress.
 pub(crate) struct SnapshotTask {
+    pub(crate) position: Position,
     started: Nanos,
     stage: Stage,
     /// Limit of the recording in bytes per second; 0 means no limit.
@@ -41,8 +43,8 @@ pub(crate) struct SnapshotTask {
 }
 
 enum Stage {
-    /// Waits until the files of the feed are durable.
-    AwaitingFeed,
+    /// Waits until the files that it names are durable.
+    AwaitingFiles,
     /// The service writes the rest of a failed snapshot.
     Finishing(Finishing, AfterFinishing),
     Recording(Box<SnapshotRecording>),
@@ -69,8 +71,8 @@ pub(crate) enum Progress {
 }
 
 impl SnapshotTask {
-    pub(crate) const fn new(rate: i64, now: Now) -> Self {
-        Self { started: now.mono, stage: Stage::AwaitingFeed, rate, is_cancelled: false }
+    pub(crate) const fn new(position: Position, rate: i64, now: Now) -> Self {
+        Self { position, started: now.mono, stage: Stage::AwaitingFiles, rate, is_cancelled: false }
     }
 
     /// Makes the snapshot fail, without recording any more of it.
@@ -78,8 +80,14 @@ impl SnapshotTask {
         self.is_cancelled = true;
     }
 
-    pub(crate) const fn awaits_feed(&self) -> bool {
-        matches!(self.stage, Stage::AwaitingFeed)
+    pub(crate) const fn awaits_files(&self) -> bool {
+        matches!(self.stage, Stage::AwaitingFiles)
+    }
+
+    /// The id of the recording, until the service begins to write.
+    pub(crate) fn unbegun_recording(&self) -> Option<i64> {
+        let Stage::Recording(recording) = &self.stage else { return None };
+        recording.unbegun_id()
     }
 
     pub(crate) const fn started(&self) -> Nanos {
@@ -92,23 +100,20 @@ impl SnapshotTask {
         &mut self,
         config: &Config,
         handle: &Handle,
-        (host, is_feed_durable): (&mut Host, Result<bool, String>),
+        (host, are_files_durable): (&mut Host, Result<bool, String>),
         now: Now,
     ) -> Progress {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::AwaitingFeed => match is_feed_durable {
+            Stage::AwaitingFiles => match are_files_durable {
                 _ if self.is_cancelled => return Progress::Failed(CANCELLED.to_string()),
                 Ok(true) if host.has_unfinished_snapshot() => {
                     let finishing = Finishing::new(PendingSnapshot::default(), now);
                     Stage::Finishing(finishing, AfterFinishing::Record)
                 }
                 Ok(true) => return self.record(config, handle, now),
-                Ok(false) if now.mono < self.started + config.archive_timeout => {
-                    self.stage = Stage::AwaitingFeed;
-                    return Progress::Running(Work::NONE);
-                }
                 Ok(false) => {
-                    return Progress::Failed("the disk does not sync the feed".to_string());
+                    self.stage = Stage::AwaitingFiles;
+                    return Progress::Running(Work::NONE);
                 }
                 Err(cause) => return Progress::Failed(cause),
             },

@@ -26,6 +26,7 @@
 //! "plain".
 
 mod cached_hash;
+mod disk_keys;
 mod forgetting;
 mod keys;
 mod numbered_only;
@@ -39,6 +40,8 @@ use std::collections::BTreeMap;
 use wire::numbered::attachment::Attachment;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
+#[doc(hidden)]
+pub use self::disk_keys::DiskKeys;
 use self::forgetting::{OpenSessions, evict_if_full};
 use self::window::{EarlierEpoch, Shared, Window};
 use crate::cluster::Cluster;
@@ -317,7 +320,10 @@ impl Deduplication {
     pub fn state_hash(&self) -> u64 {
         let windows = self.plain.iter().chain(&self.marked);
         let hashes = windows.map(|(&client, window)| window.full_hash(client));
-        hashes.fold(self.last_epoch.cast_unsigned() ^ self.keys.hash, u64::wrapping_add)
+        hashes.fold(
+            self.last_epoch.cast_unsigned() ^ self.keys.hash ^ self.keys.disk.hash(),
+            u64::wrapping_add,
+        )
     }
 
     /// Whether this client is remembered.

@@ -6,6 +6,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use runtime::files::Files;
+use runtime::tables::Folders;
 use wire::cluster::fingerprint::Fingerprint;
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::ingress::payload_length_max;
@@ -88,6 +90,12 @@ impl Replayer {
         host.event.leadership_term_id = start.leadership_term_id;
         let longest_message = payload_length_max(start.term_length);
         Self { host, last, progress: LoadProgress::Start, longest_message }
+    }
+
+    /// Lets a typed service read the files of its snapshot, and write further ones.
+    #[doc(hidden)]
+    pub fn use_disk(&mut self, files: &dyn Files, folders: Folders) {
+        self.host.open_store(files, folders, false);
     }
 
     /// Restores one message of the recording of a snapshot.

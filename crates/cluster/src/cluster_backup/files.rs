@@ -1,4 +1,4 @@
-//! Keeps the files that the snapshots of the copy name: the feed of each service.
+//! Keeps the files that the snapshots of the copy name: the feed and the tables of each service.
 //!
 //! A backup has a [`Keeper`] for each service. In a standby each container has its own, and writes
 //! the later files itself. The standby then only passes its requests on, and watches its counters.
@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use client::Handle;
 use consensus::{RecordingId, SnapshotEntry, SourceIdentity};
 use runtime::point::is_bug_injected;
-use runtime::snapshot_files::{Keeper, Retention, Wanted};
+use runtime::snapshot_files::{Keeper, Retention, Shelf, Wanted};
 use runtime::{Halt, Nanos, Now, Ports, Work};
 use wire::cluster::backup::HeartbeatResponse;
-use wire::cluster::files::{FileKind, FileList, FilePiece, FileRequest, feed_folder};
+use wire::cluster::files::{
+    FileKind, FileList, FilePiece, FileRequest, feed_folder, tables_folder,
+};
 use wire::counters::table::{CounterRow, backup as rows, service};
 use wire::message::Message as _;
 use wire::position::Position;
@@ -20,6 +22,7 @@ use super::Config;
 use super::file_lists::FileLists;
 use super::file_requests::{FileRequests, PIECE_STREAM, response_channel};
 use super::running::Running;
+use super::tables::TableFiles;
 use crate::members::ClusterMember;
 use crate::snapshots::remote::Source;
 
@@ -45,6 +48,8 @@ pub(super) struct SnapshotFiles {
     is_standby: bool,
     /// The services that have a part in the wanted snapshot, by their ids.
     services: BTreeMap<i32, ServiceFiles>,
+    /// The parts of the wanted snapshot.
+    pub(super) wanted: Vec<SnapshotEntry>,
     lists: FileLists,
     requests: FileRequests,
     /// Whether a member has shown that it cannot give files, and whether one has given a piece.
@@ -62,6 +67,9 @@ struct ServiceFiles {
     oldest: Option<RecordingId>,
     /// `None` in a standby, and until a snapshot names a file.
     keeper: Option<Box<Keeper>>,
+    tables: Option<Box<TableFiles>>,
+    /// With tables: the parts of all snapshots in recording.log.
+    kept: Vec<RecordingId>,
     /// The keeper's id of its last request, and the id with which that was sent. Those of several
     /// keepers may be equal.
     asked: Option<(i64, i64)>,
@@ -77,6 +85,8 @@ struct Progress {
     bytes: i64,
     missing_events: i64,
     lost_events: i64,
+    /// Files of tables. `is_whole` is only about the feed.
+    missing_tables: usize,
 }
 
 impl SnapshotFiles {
@@ -85,6 +95,7 @@ impl SnapshotFiles {
             ports: ports.clone(),
             is_standby,
             services: BTreeMap::new(),
+            wanted: Vec::new(),
             lists: FileLists::default(),
             requests: FileRequests::default(),
             has_old_member: false,
@@ -98,12 +109,15 @@ impl SnapshotFiles {
     /// Wants the files of the newest of these snapshots. Of equal entries the last one counts.
     pub(super) fn want(&mut self, entries: &[SnapshotEntry]) {
         let newest = entries.iter().map(|entry| entry.position).max();
-        for entry in entries.iter().filter(|it| Some(it.position) == newest && it.service_id >= 0) {
+        self.wanted = entries.iter().filter(|it| Some(it.position) == newest).copied().collect();
+        for entry in self.wanted.iter().filter(|it| it.service_id >= 0) {
             let newest = entry.recording_id;
             let new = || ServiceFiles {
                 newest,
                 oldest: None,
                 keeper: None,
+                tables: None,
+                kept: Vec::new(),
                 asked: None,
                 examined: None,
                 progress: Progress::default(),
@@ -123,7 +137,10 @@ impl SnapshotFiles {
 
     /// Whether no deletion is still to begin or under way.
     pub(super) fn is_pruned(&self) -> bool {
-        self.services.values().all(|it| it.oldest.is_none())
+        let is_swept = |it: &TableFiles| it.shelf.is_swept();
+        self.services
+            .values()
+            .all(|it| it.oldest.is_none() && it.tables.as_deref().is_none_or(is_swept))
     }
 
     /// The container of a standby can also copy from members of an earlier version, as a client.
@@ -135,12 +152,12 @@ impl SnapshotFiles {
 
     pub(super) fn state(&self) -> FileState {
         let is_whole = |it: &ServiceFiles| it.examined == Some(it.newest) && it.progress.is_whole;
-        let is_whole = self.services.values().all(is_whole);
+        let is_whole = self.services.values().all(is_whole) && self.total().missing_tables == 0;
         if is_whole || is_bug_injected("backup-without-feed") {
             FileState::Whole
         } else if !self.is_stuck {
             FileState::Copying
-        } else if self.has_old_member && !self.has_piece {
+        } else if self.has_old_member && !self.has_piece && self.total().missing_tables == 0 {
             FileState::Unsupported
         } else {
             FileState::Stuck
@@ -150,9 +167,12 @@ impl SnapshotFiles {
     /// Why the files do not come.
     pub(super) fn obstacle(&self) -> Option<String> {
         let failure = self.services.values().find_map(|it| it.keeper.as_ref()?.failure());
+        let of_tables = self.services.values().find_map(|it| it.tables.as_ref()?.shelf.failure());
+        let failure =
+            failure.map(ToString::to_string).or_else(|| of_tables.map(ToString::to_string));
         let cause = match (self.state(), failure) {
             (FileState::Whole | FileState::Copying, _) => return None,
-            (_, Some(failure)) => failure.to_string(),
+            (_, Some(failure)) => failure,
             (FileState::Unsupported, _) => {
                 "members of Aeron or of an earlier version cannot give its files".to_string()
             }
@@ -161,7 +181,11 @@ impl SnapshotFiles {
             }
             (FileState::Stuck, _) => "no member sends its files".to_string(),
         };
-        Some(format!("the copy has log and snapshots, but lacks events of the feed: {cause}"))
+        let what = match self.total().missing_tables {
+            0 => "events of the feed",
+            _ => "rows of a table on disk",
+        };
+        Some(format!("the copy has log and snapshots, but lacks {what}: {cause}"))
     }
 
     /// Passes on the request of a standby's container.
@@ -178,6 +202,7 @@ impl SnapshotFiles {
             bytes: all().map(|it| it.bytes).sum(),
             missing_events: all().map(|it| it.missing_events).sum(),
             lost_events: all().map(|it| it.lost_events).sum(),
+            missing_tables: all().map(|it| it.missing_tables).sum(),
         }
     }
 
@@ -225,11 +250,25 @@ impl ServiceFiles {
             bytes: summary.bytes.cast_signed(),
             missing_events: summary.missing_events,
             lost_events: summary.lost_events,
+            ..self.progress
         };
         work
     }
 
+    /// A member answers a backup about one file at a time. So the feed waits for the tables.
+    fn take_request(&mut self, handle: &Handle) -> Option<(FileKind, Wanted)> {
+        if let Some(tables) = self.tables.as_mut().filter(|it| it.shelf.is_fetching()) {
+            return Some((FileKind::Table, tables.shelf.take_request()?));
+        }
+        let wanted = self.keeper.as_mut()?.take_request()?;
+        let repeated = self.asked.filter(|(own, _)| *own == wanted.correlation_id);
+        let new = || (wanted.correlation_id, handle.next_correlation_id().0);
+        let (_, correlation_id) = *self.asked.insert(repeated.unwrap_or_else(new));
+        Some((FileKind::Events, Wanted { correlation_id, ..wanted }))
+    }
+
     fn on_piece(&mut self, piece: &FilePiece<'_>, now: Nanos) {
+        self.tables.iter_mut().for_each(|it| it.shelf.on_piece(piece, now));
         let asked = self.asked.filter(|(_, sent)| *sent == piece.correlation_id);
         if let (Some(keeper), Some((correlation_id, _))) = (&mut self.keeper, asked) {
             keeper.on_piece(&FilePiece { correlation_id, ..*piece }, now);
@@ -237,7 +276,7 @@ impl ServiceFiles {
     }
 
     /// Reads the counters of a standby's container.
-    fn observe(&mut self, list: &FileList, handle: &Handle, key: [i32; 2]) {
+    fn observe(&mut self, list: &FileList, handle: &Handle, key: [i32; 2], has_tables: bool) {
         let (counters, key) = (handle.counters(), key.map(i32::to_le_bytes).concat());
         let value = |row: &CounterRow| {
             let ids = counters.ids().filter(|&id| counters.type_id(id) == Some(row.type_id));
@@ -254,6 +293,10 @@ impl ServiceFiles {
             bytes: value(service::FEED_BYTES),
             missing_events: value(service::FEED_MISSING) + behind,
             lost_events: value(service::FEED_LOST),
+            missing_tables: match has_tables || list.tables.is_empty() {
+                true => 0,
+                false => value(service::LACKING_FILES).max(1) as usize,
+            },
         };
     }
 }
@@ -276,6 +319,7 @@ impl Running {
             services, lists, requests, has_old_member, has_piece, is_standby, ..
         } = &mut self.files;
         let wanted = services.values().flat_map(|it| [Some(it.newest), it.oldest]).flatten();
+        let wanted = wanted.chain(services.values().flat_map(|it| it.kept.iter().copied()));
         let read = lists.poll(wanted, (&mut self.archive, &handle), &mut self.cleanup, now);
         let members = sources(self.connection.as_ref().map(|it| &it.source), &self.members.members);
         let received = requests.poll((&self.config, members), &handle, |message| {
@@ -314,7 +358,9 @@ impl Running {
         services.retain(|id, _| usize::try_from(*id).is_ok_and(|id| id < count));
         for (service_id, files) in services {
             if let Some(list) = lists.get(files.newest) {
-                files.observe(list, handle, [self.config.cluster_id, *service_id]);
+                let has_tables =
+                    self.feed.as_ref().is_some_and(|it| it.tables.confirms(files.newest));
+                files.observe(list, handle, [self.config.cluster_id, *service_id], has_tables);
             }
         }
     }
@@ -332,14 +378,28 @@ impl Running {
                 sources(self.connection.as_ref().map(|it| &it.source), &self.members.members),
             );
             work = work.and(files.keep(known, new_keeper, (now.mono, errors)));
-            let Some(keeper) = &mut files.keeper else { continue };
-            if let Some(failure) = keeper.failure().filter(|it| it.is_fatal) {
+            if files.tables.is_none()
+                && lists.get(files.newest).is_some_and(|it| !it.tables.is_empty())
+            {
+                let folder = config.directory.join(tables_folder(service_id));
+                files.tables = Some(Box::new(TableFiles::new(Shelf::new(ports, folder, now))));
+            }
+            if let Some(tables) = &mut files.tables {
+                let own =
+                    self.recording_log.valid_snapshots().filter(|it| it.service_id == service_id);
+                files.kept = own.map(|it| it.recording_id).collect();
+                let kept = self.recording_log_sync.is_durable().then_some(&files.kept[..]);
+                tables.shelf.set_sources(&known.1.iter().map(|it| it.id.0).collect::<Vec<_>>());
+                work = work.and(tables.poll((files.newest, kept), lists, (now.mono, errors)));
+                files.progress.missing_tables = tables.missing_count;
+            }
+            if let Some(failure) =
+                files.keeper.as_ref().and_then(|it| it.failure()).filter(|it| it.is_fatal)
+            {
                 return Err(super::failed(failure));
             }
-            if let Some(Wanted { correlation_id, source_id, name }) = keeper.take_request() {
-                let repeated = files.asked.filter(|(own, _)| *own == correlation_id);
-                let new = || (correlation_id, self.client.handle().next_correlation_id().0);
-                let (_, correlation_id) = *files.asked.insert(repeated.unwrap_or_else(new));
+            if let Some((kind, wanted)) = files.take_request(&self.client.handle()) {
+                let Wanted { correlation_id, source_id, name } = wanted;
                 let channel = response_channel(config);
                 let request = FileRequest {
                     correlation_id,
@@ -348,7 +408,7 @@ impl Running {
                     member_id: -1,
                     source_id,
                     service_id,
-                    kind: FileKind::Events,
+                    kind,
                     response_stream_id: PIECE_STREAM.0,
                     name: name.as_bytes(),
                     response_channel: channel.as_bytes(),

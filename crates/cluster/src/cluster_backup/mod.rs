@@ -37,6 +37,7 @@ mod running;
 mod search;
 mod service_feed;
 mod source_end;
+mod tables;
 mod term_scan;
 
 use std::io;

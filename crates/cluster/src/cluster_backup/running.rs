@@ -205,6 +205,9 @@ impl Running {
     fn feed_services(&mut self, now: Now) -> Result<usize, Halt> {
         let Some(feed) = &mut self.feed else { return Ok(0) };
         feed.name_sources(&self.config.catchup_endpoint, &self.members.members);
+        if self.recording_log_sync.is_durable() {
+            feed.announce_snapshots(&self.recording_log, &self.files.wanted);
+        }
         let clients = (&mut self.archive, &self.client.handle());
         let copy = (&self.recording_log, &self.damage);
         let fed = feed.poll(clients, copy, self.attempts.may_start_services(), now);

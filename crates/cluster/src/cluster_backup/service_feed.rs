@@ -20,7 +20,7 @@ use consensus::{RecordingId, ServiceInput, newest_snapshot};
 use runtime::{Nanos, Now};
 use wire::cluster::Role;
 use wire::cluster::feed::FeedSources;
-use wire::cluster::files::FileRequest;
+use wire::cluster::files::{FileRequest, TableReport};
 use wire::cluster::fingerprint::ReloadWanted;
 use wire::cluster::service::JoinLog;
 use wire::cluster::snapshot_join::JoinPhase;
@@ -37,6 +37,7 @@ use crate::members::ClusterMember;
 use crate::options::config::ChannelsConfig;
 use crate::transport::services::codec::{self, FromService};
 use crate::transport::services::containers::Containers;
+use crate::transport::services::tables::ServiceTables;
 
 /// How often to check whether the copy of the log has grown, while nothing is replayed.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(50);
@@ -118,6 +119,7 @@ pub(super) struct ServiceFeed {
     /// Whether a container has asked from where to copy events.
     wants_sources: bool,
     wants_reload: bool,
+    pub(super) tables: ServiceTables,
     /// The encoded requests of containers for files, until they are taken.
     file_requests: Vec<Vec<u8>>,
     state: State,
@@ -164,6 +166,7 @@ impl ServiceFeed {
             missing_acks: 0,
             wants_sources: false,
             wants_reload: false,
+            tables: ServiceTables::default(),
             file_requests: Vec::new(),
             state: State::Waiting(None),
             options,
@@ -189,6 +192,17 @@ impl ServiceFeed {
         {
             let _ = publication.offer(&feed_sources(own, members.iter(), &self.options.channels));
         }
+    }
+
+    /// Tells a typed service which files of its tables to keep.
+    pub(super) fn announce_snapshots(
+        &mut self,
+        log: &RecordingLog,
+        wanted: &[consensus::SnapshotEntry],
+    ) {
+        let Some(publication) = &self.to_services.value else { return };
+        self.tables
+            .announce((log.valid_snapshots(), wanted), false, |it| publication.offer(it).is_ok());
     }
 
     pub(super) const fn service_count(&self) -> usize {
@@ -221,7 +235,13 @@ impl ServiceFeed {
             State::Starting(..) if self.missing_acks == 0 => Some(State::Idle(now.mono, None)),
             State::Starting(counter, recordings) => {
                 counter.poll()?;
-                let is_damaged = recordings.iter().any(|&id| damage.has_hole(id));
+                // The members may have removed a snapshot before all its files were copied.
+                let is_outdated = |id| {
+                    self.tables.lost.contains(id)
+                        && recording_log.valid_snapshots().any(|it| it.position > self.position)
+                };
+                let is_damaged =
+                    recordings.iter().any(|id| damage.has_hole(*id) || is_outdated(id));
                 is_damaged.then(|| self.begin_restart(handle, false, now)).flatten()
             }
             State::Restarting(..) => self.restart(handle, now)?,
@@ -254,6 +274,7 @@ impl ServiceFeed {
             let bytes = fragment.payload();
             self.wants_sources |= FeedSources::decode(bytes).is_ok();
             self.wants_reload |= ReloadWanted::decode(bytes).is_ok();
+            TableReport::decode(bytes).iter().for_each(|it| self.tables.on_report(it));
             if FileRequest::decode(bytes).is_ok() {
                 self.file_requests.push(bytes.to_vec());
             }

@@ -65,13 +65,18 @@ pub(super) fn from_members(member: &mut Member, features: &mut Features, now: No
 
 pub(super) fn from_services(member: &mut Member, now: Now) -> Work {
     let Member { core, services, errors, events, .. } = member;
-    Work::done(services.receive(
+    let fragments = services.receive(
         |input| {
             events.log_all(|| event_log::service_input(&input));
             core.handle(now, Input::Service(input));
         },
         |error| errors.report(error),
-    ))
+    );
+    for it in services.files.progress.drain(..) {
+        let position = wire::position::Position(it.log_position);
+        core.on_snapshot_progress(position, it.has_ended.then_some(it.is_recorded));
+    }
+    Work::done(fragments)
 }
 
 /// Handles faults, the end of services and members, and requests of the operator.

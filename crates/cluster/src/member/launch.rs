@@ -94,6 +94,8 @@ pub struct ConsensusModule {
     ports: Ports,
     stage: Stage,
     close_handle: CloseHandle,
+    /// The snapshots that a restart passes over, because they lack files.
+    given_up: Vec<consensus::RecordingId>,
 }
 
 /// The stream id of the archive's responses. Replaces the default id by one that only this cluster
@@ -169,6 +171,7 @@ pub fn launch(
         connections,
         ports: ports.clone(),
         close_handle: CloseHandle::default(),
+        given_up: Vec::new(),
         stage,
     })
 }
@@ -217,6 +220,7 @@ impl ConsensusModule {
             Stage::SnapshotJoin(it) => Ok(self.join_from_snapshot(it, now)?),
             Stage::Loading(it) => Ok(self.load(it, now)?),
             Stage::Running(it) if it.features.snapshot_join.is_restart_due(&it.member) => {
+                self.given_up.clone_from(&it.features.repair.repair.given_up);
                 self.stage = Stage::Restarting(Box::new(Restarting::new(*it, now)));
                 Ok(Work::done(1))
             }

@@ -4,13 +4,14 @@
 pub mod codec;
 pub(crate) mod containers;
 pub(crate) mod files;
+pub(crate) mod tables;
 
 use std::collections::VecDeque;
 
 use client::{
     Action, AddError, FragmentAssembler, Handle, OfferError, Pending, Publication, Subscription,
 };
-use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput};
+use consensus::{Consensus, Outcome, ServiceAction, ServiceId, ServiceInput, SnapshotEntry};
 use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
@@ -246,6 +247,16 @@ impl Services {
     /// Gives the services a message that is repeated, so it may be lost.
     pub(crate) fn pass_on(&self, message: &[u8]) {
         let _ = offer(&self.publication, message);
+    }
+
+    /// See [`tables::ServiceTables::announce`].
+    pub(crate) fn announce_snapshots(
+        &mut self,
+        snapshots: (impl Iterator<Item = SnapshotEntry>, &[SnapshotEntry]),
+        allows_background: bool,
+    ) {
+        let send = |message: &[u8]| offer(&self.publication, message).unwrap_or(false);
+        self.files.tables.announce(snapshots, allows_background, send);
     }
 
     /// Reports each container that has died: the heartbeat counter of its client is gone. Returns

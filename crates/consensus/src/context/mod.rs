@@ -472,6 +472,7 @@ impl Context {
         self.state.services.abandon_join(!is_join_unsent);
         self.log.roll_back();
         self.control.follower_snapshot.on_log_left(self.log.position);
+        self.give_up_background_snapshot();
         // The services read only the committed log. If this leader appended the request for a
         // snapshot, but it was not committed, the services never acknowledge that snapshot.
         if self.control.roll_back() && self.control.snapshot.take().is_some() {

@@ -21,6 +21,7 @@ use crate::interface::config::TimeUnit;
 use crate::interface::id::{ClusterSessionId, LeadershipTermId, RecordingId};
 use crate::interface::input::{Input, LogEvent};
 use crate::interface::message::{PeerMessage, TerminationAck, TerminationPosition};
+use crate::snapshot::background::ServicePart;
 use crate::state::control::{ModuleState, PendingSnapshot, Termination, Toggle};
 use crate::state::service::Barrier;
 use crate::state::session::Session;
@@ -280,6 +281,7 @@ impl Context {
             timestamp: self.log.time,
             services: None,
             is_module_writing: false,
+            service_part: ServicePart::Recorded,
         });
         self.state.services.expect(Barrier::Snapshot, position);
         self.complete_barriers();
@@ -301,6 +303,17 @@ impl Context {
         let Some(snapshot) = &mut self.control.snapshot else { return };
         if !snapshot.is_module_writing {
             return;
+        }
+        match (snapshot.service_part, recording_id) {
+            (ServicePart::Unfinished(_), Some(_)) => {
+                snapshot.service_part = ServicePart::Unfinished(recording_id);
+                return self.leave_snapshot_in_background();
+            }
+            (ServicePart::Failed, Some(module)) => {
+                self.control.reports.discarded.push(module);
+                return self.end_snapshot();
+            }
+            _ => {}
         }
         if let (Some(module), Some(services)) = (recording_id, snapshot.services.take()) {
             let term_base = self.log.terms.base_of(snapshot.term).unwrap_or(Position(0));

@@ -236,7 +236,7 @@ impl Context {
         let (acknowledged, requested) = services.action_counts(executable);
         // So does the module's own part of a snapshot, for which the log waits as well.
         let snapshot = self.control.snapshot.as_ref().filter(|it| it.position <= executable);
-        let requested = requested + i64::from(snapshot.is_some());
+        let requested = requested + i64::from(snapshot.is_some_and(|it| !it.is_in_background()));
         let done = measures.service_position.0 + acknowledged;
         let due = match election {
             _ if self.control.state == ModuleState::Init => done,
@@ -448,7 +448,9 @@ impl Context {
             && !self.history.is_node_start;
         let (cause, duration) = match &self.control.snapshot {
             // Once the services have written their parts, only the archive can hold it up.
-            Some(snapshot) if snapshot.services.is_some() => (StallCause::Recording, lag),
+            Some(it) if it.services.is_some() && !it.is_in_background() => {
+                (StallCause::Recording, lag)
+            }
             _ if is_hung => (StallCause::Service, standstill),
             _ => (StallCause::SlowService, lag),
         };

@@ -3,6 +3,7 @@
 //! The agent, which does the I/O, writes the markers BEGIN and END, and encodes the items between
 //! them.
 
+pub(crate) mod background;
 pub(crate) mod follower;
 pub(crate) mod recovery;
 pub(crate) mod report;

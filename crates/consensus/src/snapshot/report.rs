@@ -87,7 +87,7 @@ pub(crate) struct SnapshotReports {
     /// Members that have reported any snapshot.
     reporting: Vec<MemberId>,
     /// Recordings of services that belong to a failed snapshot.
-    discarded: Vec<RecordingId>,
+    pub(crate) discarded: Vec<RecordingId>,
 }
 
 #[derive(Clone, Debug)]

@@ -8,6 +8,7 @@ use wire::time::Nanos;
 use crate::interface::id::{LeadershipTermId, RecordingId};
 use crate::interface::input::Control as Request;
 use crate::log::term::TermTable;
+use crate::snapshot::background::ServicePart;
 use crate::snapshot::follower::FollowerSnapshot;
 use crate::snapshot::report::SnapshotReports;
 
@@ -49,6 +50,7 @@ pub(crate) struct PendingSnapshot {
     pub(crate) services: Option<alloc::vec::Vec<RecordingId>>,
     /// Whether the agent was asked to write the module's own part of the snapshot.
     pub(crate) is_module_writing: bool,
+    pub(crate) service_part: ServicePart,
 }
 
 /// The termination of this member at a log position.

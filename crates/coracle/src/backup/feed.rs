@@ -5,8 +5,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::{fs, io};
 
+use archive::catalog::Recording;
 use archive::tools::FrameReader;
-use consensus::SnapshotEntry;
+use archive::writer::Store;
 use os::files::OsFiles;
 use runtime::files::Files;
 use runtime::snapshot_files::{self, Lack, Verified};
@@ -212,13 +213,15 @@ fn lists(own: &Holdings, service_id: i32) -> impl Iterator<Item = FileList> {
     let mut entries = own.snapshots.clone();
     entries.retain(|it| it.service_id == service_id);
     entries.sort_by_key(|entry| entry.position);
-    entries.into_iter().rev().filter_map(|entry| read_list(own, &entry))
+    entries
+        .into_iter()
+        .rev()
+        .filter_map(|entry| read_list(&own.store, own.recording(entry.recording_id)?))
 }
 
-fn read_list(own: &Holdings, entry: &SnapshotEntry) -> Option<FileList> {
-    let recording = own.recording(entry.recording_id)?;
-    let range = recording.start_position..recording.stop_position;
-    let mut frames = FrameReader::new(&own.store, recording, range, true);
+pub(super) fn read_list(store: &Store, recording: &Recording) -> Option<FileList> {
+    let range = recording.start_position..archive::tools::end(store, recording).ok()?;
+    let mut frames = FrameReader::new(store, recording, range, true);
     let (mut list, mut message) = (FileList::default(), Vec::new());
     loop {
         let (_, frame) = frames.next_frame().ok()??;

@@ -10,6 +10,7 @@ mod repair;
 mod restore;
 mod snapshots;
 mod stopped;
+mod tables;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -122,6 +123,8 @@ pub struct Contents {
     pub log_damage: Option<String>,
     /// A text for each snapshot that is corrupt or missing.
     pub snapshot_damage: Vec<String>,
+    /// The files of tables that the intact snapshots name.
+    tables: tables::TableFiles,
     /// A text for each hole in the log before one of `snapshots`. Only the points from there up to
     /// that snapshot cannot be restored.
     pub covered_damage: Vec<String>,
@@ -189,7 +192,7 @@ pub(crate) fn examine(
         .map_err(|error| CopyError::Unusable(error.to_string()))?;
     let store = store(files, &copy.archive);
     let mut checked = snapshots::check(
-        &store,
+        (&store, &copy.cluster),
         &recordings,
         &recording_log.snapshots(),
         log.start_position,
@@ -228,6 +231,7 @@ pub(crate) fn examine(
         snapshot_damage: damaged.iter().filter_map(|snapshot| snapshot.damage_text()).collect(),
         covered_damage: scan.covered.into_iter().map(|(_, text)| text).collect(),
         feed: FeedFiles::default(),
+        tables: intact.iter().flat_map(|it| it.tables.iter().copied()).collect(),
         damaged_places,
         unrecorded_terms: scan.terms.into_iter().filter(is_unrecorded).collect(),
         snapshot_recordings: intact.iter().flat_map(|it| it.recordings.clone()).collect(),

@@ -61,6 +61,7 @@ pub fn repair(
     for entry in &ours.snapshots {
         repair_snapshot((&ours, &theirs), entry, &mut result)?;
     }
+    super::tables::repair(&ours, (copy, member), &mut result)?;
     feed::repair(&ours, (copy, member), &mut result)?;
     Ok(result)
 }

@@ -25,7 +25,7 @@ use runtime::snapshot_files::put_back_some;
 use wire::archive::catalog::RecordingState;
 use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 
-use super::{Contents, CopyError, Directories, Limit, Scope, examine, io_error};
+use super::{Contents, CopyError, Directories, Limit, Scope, examine, io_error, tables};
 
 /// The file in the cluster directory that names the copy and the point of a complete restore.
 const RESTORED_FILE_NAME: &str = "restored.txt";
@@ -65,7 +65,8 @@ pub fn restore(
     let copies = files_to_copy(copy, target, &contents)?;
     // Checked before the lock too, so that a refusal creates no files.
     if state_of(target, &record)? == TargetState::Empty {
-        let length: u64 = copies.iter().map(|it| it.length).sum();
+        let tables = contents.tables.iter().map(|(_, file)| file.length);
+        let length: u64 = copies.iter().map(|it| it.length).chain(tables).sum();
         match &target.feed {
             None => check_space(&target.archive, length + contents.feed.bytes)?,
             Some(feed) => check_space(&target.archive, length)
@@ -86,6 +87,10 @@ pub fn restore(
             let (from, to) = (copy.feed_of(service_id), target.feed_of(service_id));
             put_back_some(&OsFiles, &from, &to, |it| spans.contains(&it)).map_err(io_error(&to))?;
         }
+        contents
+            .tables
+            .iter()
+            .try_for_each(|it| tables::put_back((copy, target), *it).map(drop))?;
         cut_archive(&target.archive, &contents).map_err(io_error(&target.archive))?;
         cut_recording_log(&target.cluster, &contents).map_err(io_error(&target.cluster))?;
         check_result(files, target, &contents)?;
@@ -177,8 +182,9 @@ fn begin(target: &Directories, marker: &Path, record: &str) -> io::Result<()> {
     OsFiles.sync_directory(&target.cluster)?;
     for directory in [&target.cluster, &target.archive] {
         for name in own_names(directory)?.iter().filter(|name| *name != RESTORING_FILE_NAME) {
+            let is_own = ["feed-", "tables-"].iter().any(|it| name.starts_with(it));
             match directory.join(name) {
-                feed if name.starts_with("feed-") && feed.is_dir() => fs::remove_dir_all(feed)?,
+                folder if is_own && folder.is_dir() => fs::remove_dir_all(folder)?,
                 file => OsFiles.remove(&file)?,
             }
         }

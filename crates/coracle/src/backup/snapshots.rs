@@ -9,12 +9,14 @@ use wire::cluster::snapshot::{SnapshotMark, SnapshotRecord};
 use wire::frame::DATA_HEADER_LENGTH;
 
 use super::log_scan::time_of;
+use super::tables::{self, TableCheck, TableFiles};
 use super::{Point, Scope};
 
 /// Service id of the consensus module's part of a snapshot.
 const MODULE_SERVICE_ID: i32 = -1;
 
 pub(super) struct CheckedSnapshot {
+    pub(super) tables: TableFiles,
     pub(super) point: Point,
     /// The unit of the time stamps in the log.
     pub(super) unit: Option<TimeUnit>,
@@ -37,7 +39,7 @@ impl CheckedSnapshot {
 /// Checks the snapshots from which the log continues, and returns them with the oldest first. For
 /// [`Scope::Start`], leaves out those before the newest intact one.
 pub(super) fn check(
-    store: &Store,
+    (store, cluster): (&Store, &std::path::Path),
     recordings: &[Recording],
     entries: &[SnapshotEntry],
     log_start: i64,
@@ -47,7 +49,7 @@ pub(super) fn check(
         entries.iter().filter(|it| it.service_id == MODULE_SERVICE_ID).collect();
     modules.retain(|module| module.position.0 >= log_start);
     modules.sort_by_key(|module| module.position);
-    let mut checked = Vec::new();
+    let (mut checked, mut table_check) = (Vec::new(), TableCheck::new(cluster));
     for module in modules.into_iter().rev() {
         let parts =
             entries.iter().filter(|it| (it.term, it.position) == (module.term, module.position));
@@ -57,12 +59,16 @@ pub(super) fn check(
             Scope::All(_) => (parts.len() - 1).max(1),
         };
         let read = check_parts(store, recordings, &parts, service_count);
+        let find = |part: &SnapshotEntry| recordings.iter().find(|it| it.id == part.recording_id.0);
+        let tables = tables::named(store, parts.iter().filter_map(|it| Some((*it, find(it)?))));
+        let read = read.and_then(|unit| table_check.run(store, &tables).map(|()| unit));
         let unit = read.as_ref().ok().copied();
         let time = unit.map(|unit| time_of(module.timestamp, unit));
         checked.push(CheckedSnapshot {
             point: Point { position: module.position.0, time },
             unit,
             recordings: parts.iter().map(|part| part.recording_id).collect(),
+            tables,
             damage: read.err(),
         });
         if unit.is_some() && matches!(scope, Scope::Start { .. }) {

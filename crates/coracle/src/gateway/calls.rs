@@ -201,6 +201,7 @@ impl Shared {
             Refusal::KeysFull => return Err(Box::pin(self.keys_full(call)).await),
             _ if !call.is_typed => return Ok(answer),
             Refusal::Invalid => 400,
+            Refusal::QuotaExceeded => 507,
             _ => 500,
         };
         Err(Problem::new(status, refusal.to_string()))

@@ -30,14 +30,18 @@ pub(super) fn read(counters: &Counters, cluster_id: Option<i32>) -> Vec<FeedStat
             missing_event_count: value(service::FEED_MISSING),
             lost_event_count: value(service::FEED_LOST),
             foreign_file_count: value(service::FEED_FOREIGN),
-            write_failure: match value(service::FEED_WRITE_FAILURE) {
-                0 => None,
-                1 => Some("there is no space left on its volume".to_string()),
-                _ => Some("`coracle errors` has the cause".to_string()),
-            },
+            write_failure: write_failure(value(service::FEED_WRITE_FAILURE)),
         }
     });
     feeds.filter(|it| it.newest_event > 0 || it.gap_count > 0).collect()
+}
+
+pub(super) fn write_failure(code: i64) -> Option<String> {
+    match code {
+        0 => None,
+        1 => Some("there is no space left on its volume".to_string()),
+        _ => Some("`coracle errors` has the cause".to_string()),
+    }
 }
 
 /// This also explains a service that waits for its disk, so it goes before a stall.

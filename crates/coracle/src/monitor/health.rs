@@ -59,7 +59,10 @@ impl History {
 pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &History) {
     let member_id = status.member.as_ref().and_then(|member| member.member_id);
     let (mut problem, mut needs_restart) = (None, false);
-    let unwritable = feed::why_unwritable(&status.feeds);
+    let unwritable = feed::why_unwritable(&status.feeds).or_else(|| {
+        let cause = status.table_write_failure.as_ref()?;
+        Some(format!("the tables on disk cannot be written: {cause} (docs/operating/size.md)"))
+    });
     if let Some(consensus) = status.member.as_mut().and_then(|it| it.consensus.as_mut()) {
         set_service_states(consensus);
         if let Some(progress) = &consensus.progress {
@@ -82,6 +85,9 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
     let backup_problem = || status.backup.as_ref().and_then(super::backup::why_not_ready);
     let problem = failure.or(unwritable).or(problem).or_else(backup_problem);
     status.problem = problem.or_else(|| feed::why_incomplete(&status.feeds));
+    if let (Some(problem), count @ 1..) = (&mut status.problem, status.lacking_table_file_count) {
+        *problem += &format!("; it lacks {count} files of tables (docs/operating/repair.md)");
+    }
     if let (Some(loss), Some(summary)) = (feed::loss(status), &mut status.summary) {
         summary.text += &format!("; {loss}");
         if summary.state == ClusterState::Sound {

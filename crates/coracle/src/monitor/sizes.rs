@@ -5,7 +5,10 @@ use std::path::Path;
 
 use os::memory_use::{MemoryUse, has_open_file};
 use runtime::{Nanos, Now};
-use wire::counters::table::service::{FEED_GAPS, KEY_FILL, TABLE_BYTES, TABLE_ROWS};
+use wire::counters::table::service::{
+    DISK_BYTES, FEED_GAPS, KEY_FILL, LACKING_FILES, QUOTA_FILL, TABLE_BYTES, TABLE_ROWS,
+    TABLE_WRITE_FAILURE,
+};
 
 use super::counters::Counters;
 use super::marks::{MarkFile, cluster_mark_files, process_of};
@@ -28,6 +31,14 @@ pub(super) fn read(counters: &Counters, cluster_id: Option<i32>, status: &mut St
             let name = record.label.split_once(": ").map_or("", |it| it.1);
             if record.type_id == KEY_FILL.type_id {
                 status.key_fill_percent = status.key_fill_percent.max(value);
+            } else if record.type_id == QUOTA_FILL.type_id {
+                status.quota_fill_percent = status.quota_fill_percent.max(value);
+            } else if record.type_id == DISK_BYTES.type_id {
+                status.table_file_bytes = value;
+            } else if record.type_id == LACKING_FILES.type_id {
+                status.lacking_table_file_count = value;
+            } else if record.type_id == TABLE_WRITE_FAILURE.type_id {
+                status.table_write_failure = super::feed::write_failure(record.value);
             } else if record.type_id == TABLE_ROWS.type_id {
                 tables.entry(name).or_default().row_count = value;
             } else if record.type_id == TABLE_BYTES.type_id {
@@ -72,11 +83,12 @@ impl MemoryReader {
     }
 }
 
-/// The highest warning that was given for memory and for keys.
+/// The highest warning that was given for memory, for keys and for the quotas.
 #[derive(Default)]
 pub(super) struct SizeReporter {
     memory: u64,
     keys: u64,
+    quota: u64,
 }
 
 impl SizeReporter {
@@ -102,6 +114,14 @@ impl SizeReporter {
                 status.key_fill_percent
             );
             events.push(("KEYS_FILLING", text));
+        }
+        if is_due(&mut self.quota, status.quota_fill_percent) {
+            let text = format!(
+                "the tables use {} % of their quota, and at 100 % commands that let them grow are \
+                 refused: `coracle limits` sets memory_quota and disk_quota",
+                status.quota_fill_percent
+            );
+            events.push(("QUOTA_FILLING", text));
         }
         events
     }

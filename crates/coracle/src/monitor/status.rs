@@ -54,6 +54,18 @@ pub struct Status {
     /// How much of its room for idempotency keys the fullest caller uses.
     #[serde(default)]
     pub key_fill_percent: u64,
+    /// How much of its quota the fuller kind of tables uses.
+    #[serde(default)]
+    pub quota_fill_percent: u64,
+    /// The length of the files of the tables and keys on disk.
+    #[serde(default)]
+    pub table_file_bytes: u64,
+    /// How many such files of snapshots are missing or damaged.
+    #[serde(default)]
+    pub lacking_table_file_count: u64,
+    /// Why these files cannot be written.
+    #[serde(default)]
+    pub table_write_failure: Option<String>,
     /// `None` if no process of a member or backup can be seen from here.
     #[serde(default)]
     pub memory: Option<MemoryStatus>,

@@ -27,3 +27,7 @@ pub const WORKER_FLAG: &str = "--replay-worker";
 pub fn is_requested() -> bool {
     std::env::args_os().skip(1).eq([WORKER_FLAG])
 }
+
+/// The variables with which a program gets the folder of its tables on disk, and one for new files.
+#[doc(hidden)]
+pub const TABLE_FOLDERS: [&str; 2] = ["CORACLE_REPLAY_TABLES", "CORACLE_REPLAY_SCRATCH"];

@@ -63,10 +63,14 @@ fn serve_selected(
         start.app_version,
         start.service_id,
     ) = serde_json::from_slice(&body)?;
-    let replayer = match select(start.service_id) {
+    let mut replayer = match select(start.service_id) {
         Ok(service) => Replayer::new(service, &start),
         Err(error) => return reply(&socket, &Err::<(), _>(error)),
     };
+    if let [Some(shelf), Some(scratch)] = super::TABLE_FOLDERS.map(std::env::var_os) {
+        let folders = runtime::tables::Folders { shelf: shelf.into(), scratch: scratch.into() };
+        replayer.use_disk(&os::files::OsFiles, folders);
+    }
     reply(&socket, &Ok(()))?;
     let mut server = Server { replayer, batch: Vec::new(), last_batch: Vec::new(), error: None };
     while let Some(kind) = protocol::read_request(&mut input, &mut body)? {

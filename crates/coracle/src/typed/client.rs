@@ -109,6 +109,12 @@ impl<S: Service> Client<S> {
         Ok(Pending(self.connection.start_request(&self.encode(None, command)?)?, PhantomData))
     }
 
+    /// Like [`Self::start`], with a key as in [`Self::execute_once`].
+    pub fn start_once(&self, key: impl AsRef<[u8]>, command: &S::Command) -> Result<Pending<S>> {
+        let request = self.encode(Some(key.as_ref()), command)?;
+        Ok(Pending(self.connection.start_request(&request)?, PhantomData))
+    }
+
     /// Reads the state, linearizably and without the log.
     pub fn query(&self, query: &S::Query) -> Result<S::Answer> {
         decode(&self.connection.query(&self.encode(None, query)?)?)

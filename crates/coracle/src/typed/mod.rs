@@ -29,14 +29,14 @@ use std::process::ExitCode;
 
 pub use client::{Client, ClientError, Pending};
 pub use cluster_service::{EventTooLong, OutboxError};
-pub use derive::{Data, State};
+pub use derive::{Data, DiskKey, State};
 pub use typed::{
-    Codec, Conflict, Context, Data, Events, Index, IndexedTable, Indexes, Lookup, OnTimer, Options,
-    Page, Previous, QueryContext, Refusal, Reports, Service, State, Table, TestService, Timers,
-    Typed,
+    Codec, Conflict, Context, Data, DiskIndexes, DiskKey, DiskLookup, DiskTable, Events, Index,
+    IndexedTable, Indexes, KeyWriter, Lookup, OnTimer, Options, Page, Previous, QueryContext,
+    Refusal, Reports, Service, State, Table, TestService, Timers, Typed,
 };
 #[doc(hidden)]
-pub use typed::{Field, derived};
+pub use typed::{Field, Part, derived};
 
 /// The `main` function of a member that runs `S`. It takes the arguments of
 /// [`run_service`](crate::run_service).

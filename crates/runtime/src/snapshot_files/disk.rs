@@ -64,6 +64,19 @@ pub struct Stored {
 pub struct Task<T>(Receiver<io::Result<T>>);
 
 impl<T> Task<T> {
+    /// Begins a task that syncs.
+    pub fn with_syncs(
+        queue: &mut dyn Background,
+        task: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> Self
+    where
+        T: Send + 'static,
+    {
+        let (sender, receiver) = sync_channel(1);
+        queue.run_with_syncs(Box::new(move || drop(sender.send(task()))));
+        Self(receiver)
+    }
+
     /// `None` while the task runs.
     pub fn poll(&self) -> io::Result<Option<T>> {
         match self.0.try_recv() {
@@ -109,6 +122,15 @@ impl Disk {
             }
             error.map_or_else(|| Ok(Content::checked(span, chunk)), Err)
         })
+    }
+
+    /// Like `run`, for a task that syncs.
+    pub(super) fn change<T: Send + 'static>(
+        &mut self,
+        task: impl FnOnce(&dyn Files, PathBuf) -> io::Result<T> + Send + 'static,
+    ) -> Task<T> {
+        let (files, folder) = (Arc::clone(&self.files), self.folder.clone());
+        Task::with_syncs(&mut *self.queue, move || task(&*files, folder))
     }
 
     pub(super) fn run<T: Send + 'static>(

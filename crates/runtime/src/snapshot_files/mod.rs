@@ -2,6 +2,8 @@
 //! them (docs/internals/feed.md). Members, standbys and backups use the same code. It knows no
 //! service and no transport: its caller passes requests and pieces on.
 //!
+//! A [`Shelf`] has the files of tables, and a [`Keeper`] those of a feed:
+//!
 //! ```text
 //! list of a snapshot, new files --> chain --what is lacking--> search <--pieces-- sources
 //!                                     ^                          |
@@ -14,6 +16,7 @@ mod events;
 mod keeper;
 mod offline;
 mod search;
+mod shelf;
 mod writer;
 
 pub use chain::{Lack, Retention};
@@ -22,4 +25,5 @@ pub use events::{Chunk, Content};
 pub use keeper::{Keeper, Place, Summary};
 pub use offline::{Verified, put_back, put_back_some, verify};
 pub use search::Wanted;
+pub use shelf::{Shelf, check_table_file, copy_table_file};
 pub use writer::Failure;

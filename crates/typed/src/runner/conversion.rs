@@ -1,8 +1,9 @@
 //! [`Conversion`]: reads records into fields of other types, and lists what gets lost.
 
+use super::migration::is_same_type;
 use super::rules::Rules;
 use super::snapshot::EMPTY_TABLE;
-use crate::{Stored, Unfit};
+use crate::{Scrutiny, Stored, Unfit};
 
 /// A conversion ends when this many paths are lost that the program has not named.
 const LOSSES_MAX: usize = 32;
@@ -75,6 +76,13 @@ impl Conversion {
         source: &dyn Stored,
         target: &mut dyn Stored,
     ) -> Result<(), String> {
+        let scrutiny =
+            if is_same_type(source, target) { Scrutiny::Sample } else { Scrutiny::AllRows };
+        if let Some((source, target)) = source.as_disk_table().zip(target.as_disk_table_mut())
+            && target.adopt(source.maps(), scrutiny).is_ok()
+        {
+            return Ok(());
+        }
         for (index, record) in source.records_after(&[]).enumerate() {
             if !self.paths_in(name).contains(&"")
                 && let Err(cause) = source.check(&record)

@@ -6,7 +6,7 @@ use wire::numbered::reports::{Acknowledgement, ReportHeader, ReportStatus};
 
 use super::Runner;
 use super::rules::Rules;
-use super::snapshot::{ANSWERS, FIELD, HEAD, REPORTS, split_name};
+use super::snapshot::{ANSWERS, FIELD, HEAD, MAPS, REPORTS, split_name};
 use crate::Stored;
 use crate::codec::decode;
 use crate::state::hash::hash_of;
@@ -25,7 +25,7 @@ impl Runner {
                 lines(name, version.fields().iter().find(|it| it.0 == name)?.1, rest)
             }),
             Payload::SnapshotRecord([tag, rest @ ..]) => {
-                let names = [(ANSWERS, "answers"), (REPORTS, "reports")];
+                let names = [(ANSWERS, "answers"), (REPORTS, "reports"), (MAPS, "on disk")];
                 let (_, name) = names.iter().find(|it| it.0 == *tag)?;
                 Some(format!("({name}) {} bytes with the hash {:016x}", rest.len(), hash_of(&rest)))
             }

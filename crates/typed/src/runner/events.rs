@@ -34,10 +34,10 @@ impl Runner {
             Admission::Execute { header, payload } if has_rules => {
                 self.answer.clear();
                 let result = self.execute(cluster, session, payload);
-                // Later rules may know the command. A skipped one keeps its key, because its
-                // repetition would end the members again. So does a failed one, because its caller
-                // relies on that it has had no effect.
-                if result == Err(Refusal::Invalid) {
+                // Later rules may know the command, and a quota may get room. A skipped one keeps
+                // its key, because its repetition would end the members again. So does a failed
+                // one, because its caller relies on that it has had no effect.
+                if matches!(result, Err(Refusal::Invalid | Refusal::QuotaExceeded)) {
                     self.answers.forget_key();
                 }
                 cluster.add_to_counter(REFUSALS, usize::from(result.is_err()));
@@ -50,6 +50,7 @@ impl Runner {
         };
         self.head.add_answer(answer.get(MARKED_HEADER_LENGTH..).unwrap_or_default());
         let _ = cluster.send(session, answer);
+        self.make_room();
     }
 
     fn execute(
@@ -103,8 +104,7 @@ impl Runner {
     pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
         let result = match (Signal::of(timer.0), self.head.rules) {
             (Some(Signal::Format(format)), _) => {
-                self.run.end();
-                return self.head.set_format(format).unwrap_or_else(|cause| cluster.fail(cause));
+                return self.on_format(format).unwrap_or_else(|cause| cluster.fail(cause));
             }
             (Some(Signal::Constant(limit, value)), _) => return self.on_constant(limit, value),
             (Some(Signal::SetLimit(limit, value)), _) => return self.on_set_limit(limit, value),
@@ -134,6 +134,7 @@ impl Runner {
         };
         result.unwrap_or_else(|cause| cluster.fail(cause));
         self.set_alarm(cluster);
+        self.make_room();
     }
 
     fn confirm(&mut self, position: i64) -> Result<(), String> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_service::StateHasher;
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{FAILURES_FORMAT, FORMAT};
+use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT};
 
 use super::limits::LoggedLimit;
 use super::timers::Rounds;
@@ -36,6 +36,9 @@ pub(super) struct Head {
     /// From format 6 on, while many timers are due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rounds: Option<Rounds>,
+    /// Whether format 7 came before the first client, so that keys are kept for a day by default.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) began_with_disk: bool,
 }
 
 impl Data for Head {}
@@ -53,6 +56,11 @@ impl Head {
     /// Whether format 6 is in force.
     pub(super) const fn has_failures(&self) -> bool {
         self.format >= FAILURES_FORMAT
+    }
+
+    /// Whether format 7 is in force.
+    pub(super) const fn has_disk(&self) -> bool {
+        self.format >= DISK_FORMAT
     }
 
     pub(super) fn set_format(&mut self, format: u32) -> Result<(), String> {

@@ -1,5 +1,5 @@
-//! The limits of keys and reports. From format 4 on the log sets them, so that a program with other
-//! constants replays to the same state.
+//! The limits of keys, reports and tables. From format 4 on the log sets them, so that a program
+//! with other constants replays to the same state.
 
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use wire::cluster::rules::{Limit, LimitState};
 
 use super::Runner;
 use crate::Options;
+
+const KEY_TIME_WITH_DISK: Duration = Duration::from_secs(24 * 3600);
 
 /// What the log has said about a limit.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -32,14 +34,59 @@ impl Runner {
 
     /// A limit that the log has not named yet has the constant of this program.
     pub(super) fn apply_limits(&mut self) {
+        self.constants = self.read_constants();
         self.options = self.constants;
-        for limit in Limit::ALL {
+        for &limit in Limit::KNOWN {
             if let Some(LoggedLimit { value, .. }) = self.logged(limit) {
                 set(&mut self.options, limit, value);
             }
         }
         self.outbox.set_limits(self.options.reports);
         self.answers.set_key_limits(self.options.key_time, self.options.key_bytes);
+        let has_disk = self.head.has_disk();
+        self.answers.disk_keys().takes_new_keys =
+            has_disk && value_of(&self.options, Limit::KeyBytes) == Limit::VALUE_MAX;
+        // Only the log sets a quota, so that programs with other constants refuse alike.
+        let quota = |limit| self.logged(limit).map_or(Limit::VALUE_MAX, |it| it.value);
+        let quotas = [Limit::MemoryQuota, Limit::DiskQuota].map(quota);
+        self.quotas = Some(quotas).filter(|it| *it != [Limit::VALUE_MAX; 2]);
+    }
+
+    /// The leader of a new cluster proposes the constants before it knows the format.
+    const fn expects_disk(&self) -> bool {
+        self.head.has_disk() || self.head.rules == 0
+    }
+
+    fn read_constants(&self) -> Options {
+        let mut options = Options::default();
+        if self.expects_disk() {
+            set(&mut options, Limit::KeyBytes, Limit::VALUE_MAX);
+        }
+        // A program that keeps its keys in memory has chosen that room for an hour.
+        let is_on_disk = self.service.options(options).key_bytes >= options.key_bytes;
+        if is_on_disk && (self.head.began_with_disk || self.head.rules == 0) {
+            options.key_time = KEY_TIME_WITH_DISK;
+        }
+        self.service.options(options)
+    }
+
+    pub(super) fn on_format(&mut self, format: u32) -> Result<(), String> {
+        self.run.end();
+        self.head.set_format(format)?;
+        self.head.began_with_disk |= self.head.has_disk() && self.answers.state_hash() == 0;
+        self.apply_limits();
+        Ok(())
+    }
+
+    /// Whether a kind of tables has grown since it had the bytes `before`, and is above its quota.
+    pub(super) fn exceeds_quota(&self, before: [u64; 2]) -> bool {
+        let bytes = self.service.table_bytes();
+        self.quotas.is_some_and(|quotas| (0..2).any(|it| bytes[it] > before[it].max(quotas[it])))
+    }
+
+    pub(super) fn quota_fill_percent(&self) -> usize {
+        let both = self.service.table_bytes().into_iter().zip(self.quotas.into_iter().flatten());
+        both.map(|(bytes, quota)| (bytes * 100 / quota.max(1)) as usize).max().unwrap_or(0)
     }
 
     pub(super) fn limit_states(&self) -> Vec<LimitState> {
@@ -51,7 +98,8 @@ impl Runner {
                 logged,
             )
         };
-        Limit::ALL.map(state).into()
+        let all = if self.expects_disk() { Limit::KNOWN } else { &Limit::ALL };
+        all.iter().copied().map(state).collect()
     }
 
     fn logged(&self, limit: Limit) -> Option<LoggedLimit> {
@@ -59,7 +107,7 @@ impl Runner {
     }
 
     fn log_limit(&mut self, limit: Limit, logged: LoggedLimit) {
-        if self.head.is_activated() {
+        if self.head.has_disk() || self.head.is_activated() && Limit::ALL.contains(&limit) {
             self.head.limits.insert(limit.name().to_string(), logged);
             self.apply_limits();
         }
@@ -73,6 +121,8 @@ fn value_of(options: &Options, limit: Limit) -> u64 {
         Limit::ReportRecipients => options.reports.recipients as u64,
         Limit::ReportKeptBytes => options.reports.kept_bytes as u64,
         Limit::ReportWindowBytes => options.reports.window_bytes as u64,
+        Limit::MemoryQuota => options.memory_quota as u64,
+        Limit::DiskQuota => options.disk_quota,
         _ => 0,
     };
     value.min(Limit::VALUE_MAX)
@@ -86,6 +136,8 @@ fn set(options: &mut Options, limit: Limit, value: u64) {
         Limit::ReportRecipients => options.reports.recipients = size,
         Limit::ReportKeptBytes => options.reports.kept_bytes = size,
         Limit::ReportWindowBytes => options.reports.window_bytes = size,
+        Limit::MemoryQuota => options.memory_quota = size,
+        Limit::DiskQuota => options.disk_quota = value,
         _ => {}
     }
 }

@@ -139,7 +139,7 @@ fn exchange(old: &mut dyn Rules, new: &mut dyn Rules) {
     }
 }
 
-fn is_same_type(one: &dyn Stored, other: &dyn Stored) -> bool {
+pub(super) fn is_same_type(one: &dyn Stored, other: &dyn Stored) -> bool {
     (one as &dyn Any).type_id() == (other as &dyn Any).type_id()
 }
 

@@ -1,7 +1,9 @@
 //! [`Typed`]: runs a [`Service`] as a `ClusteredService`.
 
+mod background;
 pub(crate) mod conversion;
 mod describe;
+mod disk;
 mod events;
 mod head;
 mod limits;
@@ -13,20 +15,24 @@ mod timers;
 mod transaction;
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 
+use cluster_service::disk::{Store, Visit};
 use cluster_service::managed::{HandlerMark, Managed, ReleaseState};
 use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
 use runtime::{Nanos, Now, Work};
+use wire::counters::table::service::QUOTA_FILL;
 use wire::numbered::envelope::KEY_WAIT;
 
 use crate::context::Effects;
 use crate::versions::{Version, versions_of};
 use crate::{Options, Service};
+use background::Unwritten;
+use disk::Disk;
 use head::Head;
 use releases::Pause;
 use rules::Rules;
@@ -56,6 +62,12 @@ struct Runner {
     constants: Options,
     /// The same, with the limits of the log.
     options: Options,
+    /// For the tables in memory and on disk; `None` if neither has one.
+    quotas: Option<[u64; 2]>,
+    disk: Disk,
+    /// The rest of a snapshot that is written between events.
+    unwritten: VecDeque<Unwritten>,
+    has_failed_in_background: bool,
     head: Head,
     answers: Deduplication,
     outbox: Outbox,
@@ -149,6 +161,7 @@ impl<S: Service> ClusteredService for Typed<S> {
             self.runner.sizes_due = Some(now.mono + SIZES_INTERVAL);
             let fields = self.runner.fields().into_iter();
             cluster.set_table_sizes(fields.filter_map(|(name, it)| Some((name, it.table_size()?))));
+            cluster.set_counter(QUOTA_FILL, self.runner.quota_fill_percent());
         }
         Work::NONE
     }
@@ -158,6 +171,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn abandon_snapshot(&mut self) -> bool {
+        self.runner.forget_snapshot();
         true
     }
 
@@ -166,7 +180,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
-        match self.runner.check_pause() {
+        match self.runner.open_maps().and_then(|()| self.runner.check_pause()) {
             Ok(()) => self.runner.service.rebuild(),
             Err(cause) => cluster.fail(cause),
         }
@@ -209,15 +223,19 @@ impl<S: Service> ClusteredService for Typed<S> {
 impl Runner {
     fn new<S: Service>() -> Self {
         let service = Box::new(S::default());
-        Self {
+        let mut this = Self {
             new: Self::new::<S>,
             build_name: S::BUILD,
             type_name: std::any::type_name::<S>(),
             versions: versions_of::<S>(),
-            constants: service.options(),
+            constants: Options::default(),
             service,
             tables: Vec::new(),
             options: Options::default(),
+            quotas: None,
+            disk: Disk::default(),
+            unwritten: VecDeque::new(),
+            has_failed_in_background: false,
             head: Head::default(),
             answers: Deduplication::marked_only(DeduplicationLimits::default()),
             outbox: Outbox::default(),
@@ -236,7 +254,9 @@ impl Runner {
             lacks_earlier_rules: false,
             answer: Vec::new(),
             effects: Effects::default(),
-        }
+        };
+        this.apply_limits();
+        this
     }
 }
 
@@ -295,6 +315,31 @@ impl Managed for Runner {
 
     fn lacks_earlier_rules(&self) -> bool {
         self.lacks_earlier_rules
+    }
+
+    /// The test kit restores and compares snapshots by their records alone.
+    fn disk_memory(&self) -> Option<[usize; 2]> {
+        let Options { disk_buffer_bytes, disk_cache_bytes, .. } = self.constants;
+        (!self.propagates_panics).then_some([disk_buffer_bytes, disk_cache_bytes])
+    }
+
+    fn set_store(&mut self, store: Store) {
+        self.disk.store = Some(store);
+    }
+
+    fn for_each_disk_map(&mut self, visit: &mut Visit<'_>) {
+        self.service.for_each_disk_map(visit);
+        self.answers.disk_keys().for_each(visit);
+    }
+
+    fn freeze(&mut self) -> bool {
+        if !std::mem::take(&mut self.has_failed_in_background)
+            && !self.propagates_panics
+            && self.head.rules > 0
+        {
+            self.unwritten = self.plan_snapshot().unwrap_or_default();
+        }
+        !self.unwritten.is_empty()
     }
 
     fn release_state(&self) -> Option<ReleaseState> {

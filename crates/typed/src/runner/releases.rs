@@ -96,7 +96,10 @@ impl Runner {
             if is_bug_injected("migration-not-rehearsed") {
                 return Ok(());
             }
-            migration::rehearse(&mut self.service, &self.versions[range], self.head.is_activated())
+            let is_activated = self.head.is_activated();
+            self.while_spilling(|it| {
+                migration::rehearse(&mut it.service, &it.versions[range], is_activated)
+            })
         });
         self.note_attempt(position, rules, result);
     }
@@ -111,7 +114,9 @@ impl Runner {
         if !self.head.is_activated() || is_bug_injected("migration-not-rehearsed") {
             let result = self.unless_skipped(cluster, 0, |this, _| {
                 let range = this.range_to(rules)?;
-                migration::run_unchecked(&mut this.service, &this.versions[range]);
+                this.while_spilling(|it| {
+                    migration::run_unchecked(&mut it.service, &it.versions[range])
+                });
                 this.adopt(rules);
                 Ok(())
             });
@@ -123,7 +128,7 @@ impl Runner {
         } else {
             let range = self.range_to(rules)?;
             self.set_running(Some(position));
-            migration::commit(&mut self.service, &self.versions[range])
+            self.while_spilling(|it| migration::commit(&mut it.service, &it.versions[range]))
         };
         if result.is_ok() {
             self.adopt(rules);
@@ -146,7 +151,8 @@ impl Runner {
     }
 
     fn adopt(&mut self, rules: u32) {
-        (self.head.rules, self.constants) = (rules, self.service.options());
+        self.head.rules = rules;
+        self.disk.has_tables = self.fields().iter().any(|(_, it)| it.as_disk_table().is_some());
         self.apply_limits();
         let version = self.versions.iter().find(|it| it.number == rules);
         self.tables = version.map_or_else(Vec::new, |it| find_tables((it.new)()));

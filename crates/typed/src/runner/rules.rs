@@ -2,6 +2,7 @@
 
 use std::any::Any;
 
+use cluster_service::disk::Visit;
 use cluster_service::{Query, StateHasher};
 
 use crate::codec::{decode, decode_request, text};
@@ -12,7 +13,7 @@ use crate::{Codec, Context, Options, QueryContext, Refusal, Service, Stored};
 type Outcome = Result<(), Refusal>;
 
 pub(crate) trait Rules: Any + Send {
-    fn options(&self) -> Options;
+    fn options(&self, defaults: Options) -> Options;
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
     fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome;
     fn admits(&self, principal: &str, recipient: i64) -> bool;
@@ -26,6 +27,9 @@ pub(crate) trait Rules: Any + Send {
     fn field_mut(&mut self, name: &str) -> Option<&mut dyn Stored>;
     /// Combines the hashes of the fields with these indexes and these hashes of their names.
     fn hash_of_tables(&self, tables: &[(usize, u64)]) -> u64;
+    /// The bytes of the tables in memory, and of those on disk.
+    fn table_bytes(&self) -> [u64; 2];
+    fn for_each_disk_map(&mut self, visit: &mut Visit<'_>);
     fn rebuild(&mut self);
     /// See [`Stored::checkpoint`].
     fn checkpoint(&mut self, saved: &mut Vec<Saved>) -> usize;
@@ -36,8 +40,7 @@ pub(crate) trait Rules: Any + Send {
 }
 
 impl<S: Service> Rules for S {
-    fn options(&self) -> Options {
-        let mut options = Options::default();
+    fn options(&self, mut options: Options) -> Options {
         S::configure(&mut options);
         options
     }
@@ -94,6 +97,22 @@ impl<S: Service> Rules for S {
             StateHasher::new().hash(name ^ (S::FIELDS[index].get)(self).state_hash()).finish()
         };
         tables.iter().map(hash).fold(0, u64::wrapping_add)
+    }
+
+    fn table_bytes(&self) -> [u64; 2] {
+        let mut sums = [0; 2];
+        for field in S::FIELDS.iter().map(|it| (it.get)(self)) {
+            let bytes = field.table_size().map_or(0, |it| it.bytes() as u64);
+            sums[usize::from(field.as_disk_table().is_some())] += bytes;
+        }
+        sums
+    }
+
+    fn for_each_disk_map(&mut self, visit: &mut Visit<'_>) {
+        for field in S::FIELDS {
+            let table = (field.get_mut)(self).as_disk_table_mut();
+            table.into_iter().flat_map(|it| it.maps_mut()).for_each(&mut *visit);
+        }
     }
 
     fn rebuild(&mut self) {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use cluster_service::disk::Store;
 use cluster_service::{SnapshotWriter, Step};
 use runtime::point::is_bug_injected;
 
@@ -15,8 +16,13 @@ pub(super) const HEAD: u8 = b'T';
 pub(super) const FIELD: u8 = b'f';
 pub(super) const ANSWERS: u8 = b'd';
 pub(super) const REPORTS: u8 = b'r';
+pub(super) const MAPS: u8 = b'm';
 /// The record of a table without rows. Other empty values have a shorter encoding.
 pub(super) const EMPTY_TABLE: &[u8] = b"\xdc\0\0";
+
+pub(super) fn named(name: &str, record: &[u8]) -> Vec<u8> {
+    [name.as_bytes(), &[0], record].concat()
+}
 
 /// The name in the record of a field, and the rest.
 pub(super) fn split_name(record: &[u8]) -> Option<(&str, &[u8])> {
@@ -48,12 +54,12 @@ pub(super) fn find_tables(mut scratch: Box<dyn Rules>) -> Vec<(usize, u64)> {
 }
 
 /// Returns the record with the name of its field, if a restore would give the same values.
-fn read_back(name: &str, field: &dyn Stored, record: &[u8]) -> Result<Vec<u8>, String> {
+pub(super) fn read_back(name: &str, field: &dyn Stored, record: &[u8]) -> Result<Vec<u8>, String> {
     if !is_bug_injected("snapshot-not-read-back") {
         let text = |cause| format!("the field {name} does not survive its encoding: {cause}");
         field.check(record).map_err(text)?;
     }
-    Ok([name.as_bytes(), &[0], record].concat())
+    Ok(named(name, record))
 }
 
 impl Runner {
@@ -66,12 +72,16 @@ impl Runner {
         hash_of(&(&self.head, [self.answers.state_hash(), self.outbox.state_hash()], fields))
     }
 
-    pub(super) fn write(&self, writer: &mut SnapshotWriter<'_>) -> Step {
+    pub(super) fn write(&mut self, writer: &mut SnapshotWriter<'_>) -> Step {
+        if !self.unwritten.is_empty() {
+            return self.write_planned(writer);
+        }
         let failure = Cell::new(None);
         writer.section(HEAD, |last| self.head.records_after(last));
         writer.section(FIELD, |last| {
             let (name, last) = split_name(last).unzip();
             let mut fields = self.fields();
+            fields.retain(|(_, it)| !self.writes_maps_of(*it));
             fields.drain(..fields.iter().position(|it| Some(it.0) == name).unwrap_or(0));
             let mut last = last.unwrap_or_default().to_vec();
             let records = fields.into_iter().flat_map(move |(name, field)| {
@@ -86,6 +96,11 @@ impl Runner {
         }
         writer.section(ANSWERS, |last| self.answers.records_after(last));
         writer.section(REPORTS, |last| self.outbox.records_after(last));
+        writer.section(MAPS, |last| {
+            let rest = self.disk.unwritten.take().filter(|_| !last.is_empty());
+            let rest = rest.unwrap_or_else(|| self.map_records());
+            self.disk.unwritten.insert(rest)
+        });
         writer.step()
     }
 
@@ -109,24 +124,34 @@ impl Runner {
             ([REPORTS, rest @ ..], Some(_)) => {
                 self.outbox.restore(rest).map_err(|it| it.to_string())
             }
+            ([MAPS, rest @ ..], Some(_)) => Ok(self.restore_map(rest).ok_or(foreign)?),
             _ => Err(foreign.to_string()),
         }
     }
 
-    fn restore_field(&mut self, name: &str, record: &[u8], is_first: bool) -> Result<(), String> {
-        let field = self.service.field_mut(name);
+    pub(super) fn restore_field(
+        &mut self,
+        name: &str,
+        record: &[u8],
+        is_first: bool,
+    ) -> Result<(), String> {
+        let (field, store) = (self.service.field_mut(name), self.disk.store.as_ref());
         if let Some(pause) = &mut self.pause {
-            let result = pause.conversion.read(name, field, record, is_first);
+            let result = Store::while_spilling(store, || {
+                pause.conversion.read(name, field, record, is_first)
+            });
             return result.map_err(|cause| self.unconvertible(&cause));
         }
         let field = field.ok_or_else(|| "no such field".to_string());
-        field.and_then(|it| it.restore(record, is_first)).map_err(|cause| {
-            format!(
-                "cannot restore {name}: {cause}; if the types of the state have changed, start \
-                 the earlier program again, and release the change with higher RULES \
-                 (docs/services/service-versions.md); if not, this program cannot read what it \
-                 has written, and higher RULES do not help"
-            )
-        })
+        field.and_then(|it| it.restore(record, is_first)).map_err(|it| unrestorable(name, &it))
     }
+}
+
+pub(super) fn unrestorable(name: &str, cause: &str) -> String {
+    format!(
+        "cannot restore {name}: {cause}; if the types of the state have changed, start the earlier \
+         program again, and release the change with higher RULES \
+         (docs/services/service-versions.md); if not, this program cannot read what it has \
+         written, and higher RULES do not help"
+    )
 }

@@ -33,7 +33,7 @@ pub(super) enum Handler<'a> {
 /// The handlers since the checkpoint.
 #[derive(Default)]
 pub(super) struct Run {
-    saved: Vec<Saved>,
+    pub(super) saved: Vec<Saved>,
     /// The bytes of the checkpoint that are not paid for. At 0 the next handler gets a new one.
     debt: usize,
     done: Vec<Done>,
@@ -97,7 +97,9 @@ impl Runner {
         offset: i64,
         handler: Handler<'_>,
     ) -> Result<(), Refusal> {
-        let result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
+        // A timer has no caller to refuse, and may be what frees room.
+        let bytes = self.quotas.and_then(|_| handler.session()).map(|_| self.service.table_bytes());
+        let mut result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
             this.begin_transaction(cluster);
             let (session, is_exact) = (handler.session(), this.head.is_activated());
             let Self { service, outbox, effects, answer, options, answers, .. } = this;
@@ -116,8 +118,11 @@ impl Runner {
             handler.call(&mut **service, scope, answer)
         })?;
         if !self.effects.wants_undo {
-            self.commit(cluster, handler);
-            return result;
+            if !bytes.is_some_and(|before| self.exceeds_quota(before)) {
+                self.commit(cluster, handler);
+                return result;
+            }
+            result = Err(Refusal::QuotaExceeded);
         }
         self.set_running(Some(cluster.position().0 - offset));
         assert!(self.undo(cluster), "cannot undo: a value does not survive its encoding");
@@ -142,7 +147,9 @@ impl Runner {
             return Err(self.on_failed(cluster, position, None));
         }
         let result = self.unless_skipped(cluster, offset, |this, cluster| {
-            catch_unwind(AssertUnwindSafe(|| call(this, cluster))).map_err(|panic| {
+            let result = catch_unwind(AssertUnwindSafe(|| call(this, cluster)));
+            this.stop_if_damaged();
+            result.map_err(|panic| {
                 let is_contained = this.head.has_failures() && !this.propagates_panics;
                 if !is_contained || handler.is_some() && !this.undo(cluster) {
                     resume_unwind(panic);
@@ -245,6 +252,7 @@ impl Runner {
             };
             let _as_before = handler.call(&mut **service, scope, &mut answer);
         }
+        self.stop_if_damaged();
         true
     }
 }

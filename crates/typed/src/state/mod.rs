@@ -2,6 +2,7 @@
 
 pub(crate) mod data;
 pub mod derived;
+pub(crate) mod disk;
 pub(crate) mod hash;
 pub(crate) mod indexed;
 mod loss;
@@ -20,7 +21,8 @@ use crate::{Context, Data, codec};
 use record::{Cursor, append};
 
 /// The state of a service. Derive it for a struct whose fields are [`Table`](crate::Table)s,
-/// [`Timers`](crate::Timers) or [`Data`]. A new cluster begins with its default.
+/// [`DiskTable`](crate::DiskTable)s, [`Timers`](crate::Timers) or [`Data`].
+/// A new cluster begins with its default.
 pub trait State: Default + Send + 'static {
     #[doc(hidden)]
     const FIELDS: &'static [Field<Self>];
@@ -116,6 +118,21 @@ pub trait Stored: Any {
 
     /// Returns to the checkpoint, once. False if a value could not be copied.
     fn roll_back(&mut self, saved: &mut Saved) -> bool;
+
+    /// `None` unless its rows are in a table in memory.
+    fn as_table_mut(&mut self) -> Option<&mut dyn table::AnyTable> {
+        None
+    }
+
+    /// `None` unless this is a table on disk.
+    fn as_disk_table(&self) -> Option<&dyn disk::AnyDiskTable> {
+        None
+    }
+
+    /// See `as_disk_table`.
+    fn as_disk_table_mut(&mut self) -> Option<&mut dyn disk::AnyDiskTable> {
+        None
+    }
 
     /// `None` unless this is a set of timers.
     fn as_timers(&self) -> Option<&dyn timers::AnyTimers> {

@@ -1,5 +1,6 @@
 //! [`Table`]: a map that keeps its hash up to date, and is written in steps.
 
+mod frozen;
 mod journal;
 
 use std::any::Any;
@@ -17,15 +18,16 @@ use super::record::{Cursor, append, encoded, is_same};
 use super::{Part, Records, Saved, Stored, Unfit, swap};
 use crate::Data;
 use crate::codec::text;
+pub use frozen::AnyTable;
 use journal::Journal;
 
 /// A record ends with the row that makes it this long. With a record for each row, most of a
 /// snapshot would be headers.
-const RECORD_LENGTH: usize = 4096;
+pub(super) const RECORD_LENGTH: usize = 4096;
 /// In MessagePack, the count of an array follows this byte as a big-endian u16.
-const ARRAY: u8 = 0xdc;
+pub(super) const ARRAY: u8 = 0xdc;
 /// The first byte of a row: an array of its key and its value.
-const PAIR: u8 = 0x92;
+pub(super) const PAIR: u8 = 0x92;
 /// A message shows this many characters of a key.
 pub(super) const KEY_TEXT_LENGTH_MAX: usize = 200;
 
@@ -328,6 +330,15 @@ pub(super) fn read_rows<K: Data, V: Data>(
     Ok(())
 }
 
+pub(super) fn describe_rows<K: Data, V: Data>(record: &[u8]) -> Option<Vec<String>> {
+    let mut lines = Vec::new();
+    let add = |key: K, value: V| {
+        lines.push(format!("[{}] = {}", text(&key), text(&value)));
+        Ok(())
+    };
+    read_rows(record, &[""], add).ok().map(|()| lines)
+}
+
 /// The number of rows of a record, and a cursor at the first.
 fn open(record: &[u8]) -> Result<(usize, Cursor<'_>), Unfit> {
     match pack::head(record) {
@@ -346,7 +357,7 @@ fn enter_row<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Unfit> {
 }
 
 /// The encoding of the last key of a record.
-fn last_key(record: &[u8]) -> Option<&[u8]> {
+pub(super) fn last_key(record: &[u8]) -> Option<&[u8]> {
     pack::items(pack::items(record)?.last()?)?.first().copied()
 }
 
@@ -355,9 +366,9 @@ pub(super) fn in_row(key: &impl serde::Serialize, cause: &str) -> String {
 }
 
 /// Reads the next key back, which must also keep its place in the order.
-fn check_key<K: Data + Ord>(cursor: &mut Cursor<'_>, key: &K) -> Result<(), String> {
+fn check_key<K: Data + Ord>(cursor: &mut Cursor<'_>, key: &K) -> Result<K, String> {
     let cause = match cursor.read_back(key) {
-        Ok(read) if read.cmp(key).is_eq() => return Ok(()),
+        Ok(read) if read.cmp(key).is_eq() => return Ok(read),
         Ok(_) => "it would be read back to another place in the order".into(),
         Err(cause) => cause,
     };
@@ -365,7 +376,7 @@ fn check_key<K: Data + Ord>(cursor: &mut Cursor<'_>, key: &K) -> Result<(), Stri
 }
 
 fn check_key_alone<K: Data + Ord>(key: &K) -> Result<(), String> {
-    check_key(&mut Cursor::new(&encoded(key)?), key)
+    check_key(&mut Cursor::new(&encoded(key)?), key).map(drop)
 }
 
 impl<S, K: Data + Ord, V: Data> Part<S> for Table<K, V> {}
@@ -459,12 +470,7 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     }
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
-        let mut lines = Vec::new();
-        let add = |key: K, value: V| {
-            lines.push(format!("[{}] = {}", text(&key), text(&value)));
-            Ok(())
-        };
-        read_rows(record, &[""], add).ok().map(|()| lines)
+        describe_rows::<K, V>(record)
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
@@ -475,6 +481,10 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     fn checkpoint(&mut self, saved: &mut Saved) -> usize {
         self.begin_journal(saved);
         0
+    }
+
+    fn as_table_mut(&mut self) -> Option<&mut dyn AnyTable> {
+        Some(self)
     }
 
     fn release_foreign(&mut self, saved: &Saved) {

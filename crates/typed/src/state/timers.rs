@@ -216,6 +216,10 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
         is_undone
     }
 
+    fn as_table_mut(&mut self) -> Option<&mut dyn crate::AnyTable> {
+        Some(&mut self.deadlines)
+    }
+
     fn as_timers(&self) -> Option<&dyn AnyTimers> {
         Some(self)
     }

@@ -5,6 +5,7 @@
 // The derive macros name their traits by way of the crate `coracle`.
 extern crate self as coracle;
 
+mod disk;
 mod edits;
 mod limits;
 mod member;

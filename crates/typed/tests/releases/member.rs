@@ -1,9 +1,17 @@
 //! [`Member`]: runs a program over a log, and compares hashes as a container does.
 
+use std::path::Path;
+use std::rc::Rc;
+
+use cluster_service::disk::Store;
 use cluster_service::managed::{Managed, ReleaseState};
+use cluster_service::snapshot::PendingSnapshot;
 use cluster_service::testing::TestCluster;
-use cluster_service::{ClusteredService as _, Query};
+use cluster_service::{ClusteredService as _, Query, Step};
+use runtime::Ports;
+use runtime::tables::Folders;
 use serde::Serialize;
+use sim::world::World;
 use wire::cluster::rules::Signal;
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 use wire::position::Position;
@@ -11,6 +19,7 @@ use wire::position::Position;
 use crate::shop::first::Shop;
 use crate::typed::{Codec, Service, Typed, encode_request};
 
+const SHELF: &str = "/tables";
 const SESSION: i64 = 1;
 
 /// Starts a service of any type.
@@ -42,11 +51,29 @@ pub(crate) struct Member {
     cluster: TestCluster<Typed<Shop>>,
     log: Vec<Entry>,
     commands: i64,
+    store: Store,
+    disk: Rc<(World, Ports)>,
+}
+
+fn with_store(program: Program, ports: &Ports) -> (Typed<Shop>, Store) {
+    let (mut service, folders) = (program(), Folders { shelf: SHELF.into(), scratch: "/".into() });
+    let managed = service.as_managed().unwrap();
+    let store = Store::new(&*ports.files, folders, managed.disk_memory().unwrap()).unwrap();
+    let store = store.in_background();
+    managed.set_store(store.clone());
+    (service, store)
 }
 
 impl Member {
     pub(crate) fn new(program: Program, format: u32) -> Self {
-        let mut this = Self { cluster: TestCluster::new(program()), log: Vec::new(), commands: 0 };
+        let mut world = World::new(0);
+        let host = world.add_host("member", &[[10, 0, 0, 1].into()]);
+        let process = world.spawn_observer(host);
+        let ports = world.ports(process);
+        ports.files.create_directory(Path::new(SHELF)).unwrap();
+        let (service, store) = with_store(program, &ports);
+        let (cluster, disk) = (TestCluster::new(service), Rc::new((world, ports)));
+        let mut this = Self { cluster, log: Vec::new(), commands: 0, store, disk };
         this.signal(Signal::Format(format));
         this.signal(Signal::Begin(1));
         this.append(Entry::Open);
@@ -61,7 +88,7 @@ impl Member {
         snapshot: Option<&Snapshot>,
         skips: &[i64],
     ) -> Result<Self, String> {
-        let mut service = program();
+        let (mut service, store) = with_store(program, &self.disk.1);
         let managed = service.as_managed().unwrap();
         skips.iter().for_each(|it| managed.skip(*it));
         if let Some(snapshot) = snapshot.filter(|it| it.is_of_shutdown) {
@@ -71,7 +98,13 @@ impl Member {
         // A restored test cluster has no session, and opening one takes a position.
         let opening = 64 * i64::from(snapshot.is_some());
         let cluster = TestCluster::restore(service, records, Position(position - opening));
-        let mut new = Self { cluster, log: self.log.clone(), commands: self.commands };
+        let mut new = Self {
+            cluster,
+            log: self.log.clone(),
+            commands: self.commands,
+            store,
+            disk: Rc::clone(&self.disk),
+        };
         if let Some(snapshot) = snapshot {
             new.execute(&Entry::Open)?;
             if !new.managed().is_converted() {
@@ -110,8 +143,39 @@ impl Member {
     }
 
     pub(crate) fn snapshot(&mut self, is_of_shutdown: bool) -> Snapshot {
+        while self.flush_next() {}
         let (records, position) = (self.cluster.snapshot(), self.cluster.position().0);
         Snapshot { records, position, is_of_shutdown, hash: self.hash(), entries: self.log.len() }
+    }
+
+    /// Returns whether more is to be written.
+    pub(crate) fn continue_snapshot(&mut self, pending: &mut PendingSnapshot) -> bool {
+        self.cluster.snapshot_step(pending) == Step::More
+    }
+
+    /// Does the work of a container for one sealed buffer, if there is one.
+    pub(crate) fn flush_next(&mut self) -> bool {
+        let (Some(version), store) = (self.store.flush_next(), self.store.clone()) else {
+            return false;
+        };
+        for (index, file) in version.manifest().files.iter().enumerate() {
+            let path = Path::new(SHELF).join(file.name());
+            if self.disk.1.files.entry(&path).unwrap().is_none() {
+                version.link(index, &path).unwrap();
+            }
+        }
+        self.managed().for_each_disk_map(&mut |map| map.settle(&store));
+        true
+    }
+
+    pub(crate) fn has_files(&mut self) -> bool {
+        let mut has_files = false;
+        self.managed().for_each_disk_map(&mut |map| has_files |= map.has_files());
+        has_files
+    }
+
+    pub(crate) const fn set_time(&mut self, time: i64) {
+        self.cluster.time = time;
     }
 
     /// The answer to the only query, as JSON.

@@ -13,6 +13,8 @@ use crate::position::StreamId;
 
 /// A snapshot has at most this many entries for its feed. Beyond that, each names several files.
 pub const LISTED_MAX: usize = 8192;
+/// A [`KeptSnapshots`] or a [`TableReport`] has at most this many ids.
+pub const RECORDING_IDS_MAX: usize = 1000;
 /// The origin of a file that has the same bytes on each member.
 pub const ANY_MEMBER: i64 = -1;
 /// A [`FilePiece`] has at most this many bytes.
@@ -22,6 +24,12 @@ pub const PIECE_LENGTH_MAX: usize = 32 << 10;
 #[must_use]
 pub fn feed_folder(service_id: i32) -> String {
     format!("feed-{service_id}")
+}
+
+/// The folder with the files of a service's tables on disk, in the cluster directory.
+#[must_use]
+pub fn tables_folder(service_id: i32) -> String {
+    format!("tables-{service_id}")
 }
 
 /// The IPC stream on which a consensus module passes a [`FileRequest`] to all its containers.
@@ -36,6 +44,8 @@ open_enum! {
     pub enum FileKind {
         /// Events of the feed. Its name is a [`Span`], and its checksum that of its last event.
         Events = 0,
+        /// Rows of a table on disk. Its name is a [`TableFile`].
+        Table = 1,
     }
 }
 
@@ -98,6 +108,66 @@ messages! {
         /// From a container to its consensus module: whether it lacks files that others may have,
         /// or cannot write its own.
         FileReport = 2044 { service_id: i32, is_incomplete: bool }
+        /// From a container to its consensus module, at its start and after each change. `lost` has
+        /// the recordings of the snapshots with a file that no member gives, as i64.
+        TableReport = 2045 {
+            /// The id of the container's client of the driver.
+            client_id: i64,
+            /// The candidate of [`KeptSnapshots`] once all its files are durable, otherwise -1.
+            whole_recording_id: i64,
+            service_id: i32,
+            /// Whether files of tables cannot be written.
+            has_failure: bool,
+        } [lost]
+        /// To the container that has sent a [`TableReport`], after each change: the recordings of
+        /// its service's snapshots, as i64, the newest first.
+        KeptSnapshots = 2046 {
+            client_id: i64,
+            /// The position of the first of them; -1 for none.
+            newest_position: i64,
+            /// A copied snapshot that counts once its files are there; -1 for none.
+            candidate_recording_id: i64,
+            candidate_position: i64,
+            /// Whether the member has no further snapshots, so that all other files may go.
+            is_complete: bool,
+            /// Whether the service may send [`SnapshotProgress`].
+            allows_background: bool,
+        } [recording_ids]
+        /// From a container to its consensus module. Without `has_ended`: the next acknowledgement
+        /// names a recording that is still being written, while the service goes on.
+        SnapshotProgress = 2047 { log_position: i64, has_ended: bool, is_recorded: bool }
+    }
+}
+
+/// The ids in a [`KeptSnapshots`] or a [`TableReport`].
+pub fn recording_ids(bytes: &[u8]) -> impl Iterator<Item = i64> {
+    bytes.as_chunks().0.iter().map(|word| i64::from_le_bytes(*word))
+}
+
+/// Names a file of a table by its content.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TableFile {
+    /// XXH3 of its bytes.
+    pub checksum: u128,
+    /// In bytes.
+    pub length: u64,
+}
+
+impl TableFile {
+    /// The name in its folder.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{:032x}-{}.table", self.checksum, self.length)
+    }
+
+    /// `None` unless [`TableFile::name`] could have returned the name.
+    #[must_use]
+    pub fn parse(name: &[u8]) -> Option<Self> {
+        let (checksum, length) =
+            str::from_utf8(name).ok()?.strip_suffix(".table")?.split_once('-')?;
+        let checksum = u128::from_str_radix(checksum, 16).ok()?;
+        let file = Self { checksum, length: length.parse::<u32>().ok()?.into() };
+        (file.name().as_bytes() == name).then_some(file)
     }
 }
 
@@ -166,6 +236,8 @@ pub struct FileList {
     pub is_listed: bool,
     /// The files of the feed, oldest first.
     pub events: Vec<Listed>,
+    /// The files of the tables on disk. The snapshot is invalid without them.
+    pub tables: Vec<TableFile>,
     /// Whether the snapshot needs a file of a kind that this version does not know.
     pub needs_unknown_file: bool,
 }
@@ -180,7 +252,10 @@ impl FileList {
                 let span = Span::parse(file.name);
                 self.events.extend(span.map(|span| Listed { span, length, count }));
             }
-            Ok(Some(FileMessage::SnapshotFile(file))) => self.needs_unknown_file |= file.is_needed,
+            Ok(Some(FileMessage::SnapshotFile(file))) => match TableFile::parse(file.name) {
+                Some(table) if file.kind == FileKind::Table => self.tables.push(table),
+                _ => self.needs_unknown_file |= file.is_needed,
+            },
             _ => {}
         }
         if let Ok(FeedTail { number, time, checksum, .. }) = FeedTail::decode(message) {
@@ -191,6 +266,19 @@ impl FileList {
 
     /// Passes on the records of a snapshot. [`FeedTail`] has the end.
     pub fn write(&self, mut write: impl FnMut(&FileMessage<'_>)) {
+        for table in &self.tables {
+            let name = table.name();
+            let file = SnapshotFile {
+                length: table.length.cast_signed(),
+                origin: ANY_MEMBER,
+                count: 1,
+                checksum: 0,
+                kind: FileKind::Table,
+                is_needed: true,
+                name: name.as_bytes(),
+            };
+            write(&file.into());
+        }
         if !self.is_listed {
             return;
         }
@@ -243,7 +331,9 @@ mod tests {
     #[test]
     fn a_list_is_read_as_it_was_written_and_an_earlier_snapshot_has_only_its_end() {
         let events = alloc::vec![Listed { span: SPAN, length: 99, count: 2 }];
-        let list = FileList { end: SPAN.last, is_listed: true, events, ..FileList::default() };
+        let tables = alloc::vec![TableFile { checksum: 7 << 100, length: 9 }];
+        let list =
+            FileList { end: SPAN.last, is_listed: true, events, tables, ..FileList::default() };
         let mut read = FileList::default();
         assert!(read.read(&encoded(&FeedTail { number: 9, time: 7, checksum: 2, bytes: b"x" })));
         assert_eq!((read.end, read.start()), (SPAN.last, Mark::default()));

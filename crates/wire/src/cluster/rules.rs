@@ -7,7 +7,7 @@ use crate::message::messages;
 /// A report has the newest skipped positions, up to this number.
 pub const SKIPPED_MAX: usize = 100;
 /// The newest format of what members store and compute (docs/operating/upgrade.md).
-pub const FORMAT: u32 = 6;
+pub const FORMAT: u32 = 7;
 /// The first format with fingerprints.
 #[doc(hidden)]
 pub const FINGERPRINTS_FORMAT: u32 = 4;
@@ -17,6 +17,9 @@ pub const RUNNING_TIME_FORMAT: u32 = 5;
 /// The first format in which a handler that panics fails alone.
 #[doc(hidden)]
 pub const FAILURES_FORMAT: u32 = 6;
+/// The first format with idempotency keys on disk, and with quotas.
+#[doc(hidden)]
+pub const DISK_FORMAT: u32 = 7;
 /// The query for the timers of a typed service that have failed, and the command that sets them
 /// again. The answer is a text for people.
 #[doc(hidden)]
@@ -72,7 +75,7 @@ impl ReleaseReport<'_> {
     /// Each limit with its values.
     pub fn limit_states(&self) -> impl Iterator<Item = (Limit, LimitState)> {
         let words = self.limits.as_chunks::<8>().0.as_chunks::<3>().0.iter();
-        Limit::ALL.into_iter().zip(words.map(|words| {
+        Limit::KNOWN.iter().copied().zip(words.map(|words| {
             let [value, constant, logged] = words.map(i64::from_le_bytes);
             LimitState::new(value as u64, constant as u64, logged.try_into().ok())
         }))
@@ -93,10 +96,24 @@ pub enum Limit {
     ReportKeptBytes,
     /// How many bytes of reports one recipient gets before it has to acknowledge them.
     ReportWindowBytes,
+    /// How many bytes the tables in memory may have together.
+    MemoryQuota,
+    /// How many bytes the tables on disk may have together.
+    DiskQuota,
 }
 
 impl Limit {
     /// In the order of their numbers.
+    pub const KNOWN: &[Self] = &[
+        Self::KeyBytes,
+        Self::KeyTime,
+        Self::ReportRecipients,
+        Self::ReportKeptBytes,
+        Self::ReportWindowBytes,
+        Self::MemoryQuota,
+        Self::DiskQuota,
+    ];
+    /// Those of the formats before 7.
     pub const ALL: [Self; 5] = [
         Self::KeyBytes,
         Self::KeyTime,
@@ -104,7 +121,7 @@ impl Limit {
         Self::ReportKeptBytes,
         Self::ReportWindowBytes,
     ];
-    /// The highest value that a signal can carry.
+    /// The highest value that a signal can carry. For bytes it means that there is no limit.
     pub const VALUE_MAX: u64 = (1 << 48) - 1;
 
     /// The name for operators and in snapshots.
@@ -116,6 +133,8 @@ impl Limit {
             Self::ReportRecipients => "reports.recipients",
             Self::ReportKeptBytes => "reports.kept_bytes",
             Self::ReportWindowBytes => "reports.window_bytes",
+            Self::MemoryQuota => "memory_quota",
+            Self::DiskQuota => "disk_quota",
         }
     }
 
@@ -128,7 +147,7 @@ impl Limit {
     /// The reverse of [`Limit::pack`].
     #[must_use]
     pub fn unpack(word: i64) -> Option<(Self, u64)> {
-        let limit = Self::ALL.get(usize::try_from((word >> 48) - 1).ok()?)?;
+        let limit = Self::KNOWN.get(usize::try_from((word >> 48) - 1).ok()?)?;
         Some((*limit, word as u64 & Self::VALUE_MAX))
     }
 }
@@ -301,7 +320,7 @@ mod tests {
         assert_eq!(of(0xCC00_0000_0000_0002), Some(Signal::Rehearse(2)));
         assert_eq!(of(0xCD01_0000_0000_0400), Some(Signal::Constant(Limit::KeyBytes, 1024)));
         assert_eq!(of(0xCE02_0000_0000_0009), Some(Signal::SetLimit(Limit::KeyTime, 9)));
-        assert_eq!([0xCD00_0000_0000_0001, 0xCE06_0000_0000_0001].map(of), [None; 2]);
+        assert_eq!([0xCD00_0000_0000_0001, 0xCE08_0000_0000_0001].map(of), [None; 2]);
         assert_eq!([0, 1 << 63, u64::MAX, 0xC900_0100_0000_0001].map(of), [None; 4]);
     }
 }

@@ -130,6 +130,14 @@ impl SimulationRun {
         Some(format!("I-48: backup: {lack}"))
     }
 
+    /// The same for the files of tables.
+    pub(super) fn describe_backup_table_lag(&mut self) -> Option<String> {
+        let (host, id) =
+            (self.backup.as_ref().filter(|_| self.plan.has_shop)?.host, self.plan.services);
+        let lack = self.inspect(host, |ports| super::tables::describe_lack(ports, id))?;
+        Some(format!("I-59: backup: {lack}"))
+    }
+
     /// Describes how the backup's log differs from the committed one; `None` if it does not.
     pub(super) fn describe_backup_lag(&mut self) -> Option<String> {
         let observer = self.world.spawn_observer(self.backup.as_ref()?.host);

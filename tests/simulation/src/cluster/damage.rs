@@ -142,6 +142,7 @@ impl SimulationRun {
         let places_max = [1, 3, 10][draw_index(rng, 3)];
         let is_one_whole = rng.chance(0.3);
         for member in members {
+            self.damage_tables(member, rng);
             let mut places = 1 + rng.below(places_max);
             for _ in 0..40 {
                 let id = match &last {

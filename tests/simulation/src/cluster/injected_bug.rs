@@ -101,6 +101,10 @@ named! {
         ForeignFeedServed: "foreign-feed-served",
         /// A member deletes a file of the feed in which one event is damaged.
         DamagedFeedFileDeleted: "damaged-feed-file-deleted",
+        /// A snapshot names a file of a table that is not synced.
+        TableFileNotSynced: "table-file-not-synced",
+        /// A copied snapshot counts before the member has the files of its tables.
+        CopyWithoutTables: "copy-without-tables",
         /// A backup does not copy the feed.
         BackupWithoutFeed: "backup-without-feed",
         /// The leader gives the log the time of its own clock.

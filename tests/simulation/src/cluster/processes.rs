@@ -87,6 +87,7 @@ pub(super) struct Member {
     pub(super) options: Option<Plan>,
     pub(super) memory_faults: MemoryFaults,
     pub(super) purges: PurgeHistory,
+    pub(super) tables: super::tables::TableHistory,
     /// When it was last seen ready: its `start_count`, and the starts of its module since then.
     pub(super) ready_start: (u64, u64),
 }
@@ -122,6 +123,7 @@ impl Member {
             options: None,
             memory_faults: MemoryFaults::default(),
             purges: PurgeHistory::default(),
+            tables: Default::default(),
             ready_start: (0, 0),
         }
     }

@@ -472,6 +472,7 @@ impl SimulationRun {
         if reasons.is_empty() {
             reasons.extend(self.describe_feed_lag().or_else(|| self.describe_backup_lag()));
             reasons.extend(self.describe_backup_feed_lag());
+            reasons.extend(self.describe_table_lag().or_else(|| self.describe_backup_table_lag()));
         }
         reasons.join(", ")
     }
@@ -533,6 +534,7 @@ impl SimulationRun {
         self.record_snapshot_faults();
         self.checker.check(self.world.elapsed());
         self.check_purges();
+        self.check_new_snapshots();
         self.check_ready_members();
         self.check_liveness();
         self.check()?;

@@ -63,7 +63,10 @@ impl<'a> Pass<'a> {
     pub(super) fn begin(source: &'a Source, builds: &'a [Build]) -> Result<Self, Failure> {
         let mut workers = Vec::new();
         for build in builds {
-            let worker = Worker::spawn(build.command()?, &source.start).and_then(|mut worker| {
+            let (mut command, (shelf, scratch)) = (build.command()?, &source.tables);
+            let folders = [&**shelf].into_iter().chain(scratch.as_ref().map(|it| it.path()));
+            command.envs(coracle::replay::TABLE_FOLDERS.into_iter().zip(folders));
+            let worker = Worker::spawn(command, &source.start).and_then(|mut worker| {
                 source.failed.iter().try_for_each(|at| worker.fail(*at))?;
                 source.skipped.iter().try_for_each(|at| worker.skip(*at)).map(|()| worker)
             });

@@ -18,6 +18,7 @@ use coracle::consensus::SnapshotEntry;
 use coracle::replay::ReplayStart;
 use coracle::runtime::files::Files;
 use coracle::wire::archive::catalog::RecordingState;
+use coracle::wire::cluster::files::tables_folder;
 use coracle::wire::cluster::fingerprint::{Failed, SnapshotFingerprint};
 use coracle::wire::cluster::log::Log;
 use coracle::wire::cluster::query::encode_into;
@@ -73,6 +74,8 @@ pub(super) struct Source {
     range: Range<i64>,
     snapshot: Option<Recording>,
     pub(super) start: ReplayStart,
+    /// The folder of the tables on disk, and one for the files that the programs write.
+    pub(super) tables: (PathBuf, Option<tempfile::TempDir>),
     pub(super) skipped: BTreeSet<i64>,
     pub(super) failed: Vec<i64>,
     pub(super) ignores_fingerprints: bool,
@@ -129,6 +132,7 @@ impl Source {
             snapshot,
             start,
             skipped,
+            tables: (cluster.join(tables_folder(service_id)), tempfile::tempdir().ok()),
             failed: Vec::new(),
             ignores_fingerprints: arguments.ignore_fingerprints || arguments.outputs_only,
             assumes_shutdown: arguments.switch,

@@ -13,6 +13,15 @@ pub(super) fn describe(status: &Status) -> String {
             (group_digits(table.row_count.cast_signed()), bytes(table.bytes as f64));
         lines.push(format!("table      {}: {rows} rows, {bytes}", table.name));
     }
+    if let length @ 1.. = status.table_file_bytes {
+        lines.push(format!("on disk    {} in the files of tables and keys", bytes(length as f64)));
+    }
+    if let count @ 1.. = status.lacking_table_file_count {
+        lines.push(format!("on disk    {count} files of snapshots are missing or damaged"));
+    }
+    if let percent @ 1.. = status.quota_fill_percent {
+        lines.push(format!("quota      the tables use {percent} %"));
+    }
     if let percent @ 1.. = status.key_fill_percent {
         lines.push(format!(
             "callers    the fullest uses {percent} % of its room for idempotency keys"

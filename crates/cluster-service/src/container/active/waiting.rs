@@ -5,9 +5,7 @@ use wire::cluster::Role;
 
 use super::{Active, CycleContext, LogState, StopReason};
 use crate::container::log_reader::execute_due;
-use crate::feed::Feed;
 use crate::host::Host;
-use crate::host::session::CHANNEL_WAIT_MAX;
 
 impl Active {
     /// A service that waits does not vote in time. That costs nothing in a replay or on a standby.
@@ -39,8 +37,8 @@ impl Active {
             let deadline = host.ahead.wait(has_log, now.mono);
             host.failures.is_vote_needed |= deadline.is_none();
             return Ok(work.due(deadline.unwrap_or(now.mono)));
-        } else if cycle.host.sessions.is_waiting() || Feed::is_full(cycle) {
-            return Ok(Work::NONE.due(now.mono + CHANNEL_WAIT_MAX));
+        } else if let Some(due) = cycle.wait(now) {
+            return Ok(Work::NONE.due(due));
         }
         let progress = execute_due(cycle.host, cycle.link, cycle.handle)?;
         self.note_live(cycle.host);

@@ -13,7 +13,7 @@ use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL, NO_GATEWAY};
 
 use super::records::{KEY, decode_words};
-use super::{Admission, Deduplication};
+use super::{Admission, Deduplication, DiskKeys};
 use crate::{Cluster, ClusterSessionId, StateHasher};
 
 /// What an entry takes in the maps and on the heap, besides its bytes.
@@ -39,6 +39,9 @@ impl Deduplication {
             (0..EXPIRED_MAX).try_for_each(|_| self.keys.expire_first(cluster.key_time()));
             cluster.set_counter(KEY_BYTES, self.keys.bytes);
             cluster.set_counter(KEY_FILL, self.keys.fill_percent());
+        }
+        if !self.keys.disk.periods.is_empty() {
+            self.keys.disk.expire(cluster.key_time().saturating_sub(self.keys.limits().0));
         }
         let Some(envelope) = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode) else {
             return self.admit_numbered(cluster, message);
@@ -83,6 +86,13 @@ impl Deduplication {
         Duration::from_millis(self.keys.wait_ms(principal).try_into().unwrap_or(0))
     }
 
+    /// Only a typed service has any.
+    #[doc(hidden)]
+    #[inline]
+    pub const fn disk_keys(&mut self) -> &mut DiskKeys {
+        &mut self.keys.disk
+    }
+
     /// Leaves the key of the admitted request unused.
     #[doc(hidden)]
     #[inline]
@@ -107,6 +117,7 @@ pub(super) struct Keys {
     caller: Vec<u8>,
     /// The record of the admitted request, without its answer; empty if it has no key.
     admitted: Vec<u8>,
+    pub(super) disk: DiskKeys,
 }
 
 struct Entry<'a> {
@@ -147,14 +158,13 @@ impl Keys {
         let is_forgotten = |it: &Entry<'_>| {
             runtime::point::is_bug_injected("key-forgotten") && it.number + 8 < self.next_number()
         };
-        if let Some(it) = record.and_then(Entry::of).filter(|it| !is_forgotten(it)) {
-            return if it.request == request {
-                Ok(Some(it.answer.to_vec()))
-            } else {
-                Err(KEY_REUSED)
-            };
+        let in_memory = record.and_then(Entry::of).filter(|it| !is_forgotten(it));
+        let earlier = in_memory.map(|it| (it.request, it.answer.to_vec()));
+        let since = time.saturating_sub(self.limits().0);
+        if let Some((earlier, answer)) = earlier.or_else(|| self.disk.find(&name, since)) {
+            return if earlier == request { Ok(Some(answer)) } else { Err(KEY_REUSED) };
         }
-        while !self.has_room(principal) {
+        while !self.disk.takes_new_keys && !self.has_room(principal) {
             self.expire_first(time).ok_or(KEYS_FULL)?;
         }
         let words = [self.next_number(), time, request, name.len() as i64].map(i64::to_le_bytes);
@@ -165,9 +175,19 @@ impl Keys {
     #[inline]
     pub(super) fn on_answer(&mut self, answer: &[u8]) {
         if !self.admitted.is_empty() {
-            self.insert([&self.admitted, answer].concat().into());
-            self.admitted.clear();
+            self.keep(answer);
         }
+    }
+
+    #[inline(never)]
+    fn keep(&mut self, answer: &[u8]) {
+        let Some(Entry { time, request, name, .. }) = Entry::of(&self.admitted) else { return };
+        if self.disk.takes_new_keys {
+            self.disk.insert(name, [time, request], answer, self.limits().0);
+        } else {
+            self.insert([&self.admitted, answer].concat().into());
+        }
+        self.admitted.clear();
     }
 
     pub(super) fn records_after(&self, number: i64) -> impl Iterator<Item = &[u8]> {

@@ -71,7 +71,8 @@ impl ProgressWatch {
     fn observe(&mut self, member: &mut Member, now: Now) -> Observation {
         let mut observation = Observation::default();
         observation.service_position = member.service_position(now);
-        observation.is_incomplete = !member.services.files.incomplete.is_empty();
+        let files = &member.services.files;
+        observation.is_incomplete = !files.incomplete.is_empty() || files.tables.has_failure;
         let Member { handle, core, log, facts, clients, .. } = member;
         observation.received_position =
             log.leader_image().and_then(|it| self.driver.received_position(handle, it));

@@ -31,7 +31,7 @@ enum LogEnd {
 }
 
 pub(crate) struct RepairFeature {
-    repair: Repair,
+    pub(crate) repair: Repair,
     /// The holes that the core knows.
     holes: Vec<Hole>,
     log_end: LogEnd,
@@ -65,7 +65,9 @@ impl Feature for RepairFeature {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         let is_electing = member.core.status().election_state() != ElectionState::Closed;
         let work = self.repair.step(&mut parts(member), is_electing, now);
-        member.persister.set_damaged(self.repair.damaged());
+        self.note_lost_files(member);
+        let lost = member.services.files.tables.lost.iter().copied();
+        member.persister.set_damaged(self.repair.damaged().chain(lost));
         if self.settle_log_end(member, now) {
             self.tell_holes(member, now);
         }
@@ -128,6 +130,27 @@ impl RepairFeature {
         if !holes.clone().eq(self.holes.iter().copied()) {
             self.holes = holes.collect();
             core.set_holes(now, &self.holes);
+        }
+    }
+
+    /// A member gives up the snapshot that it loads only if it can get by without. While it waits
+    /// it serves its own files, and a member that is down may come back with the missing ones.
+    fn note_lost_files(&mut self, member: &Member) {
+        let Member { services, facts, persister, log, core, .. } = member;
+        let lost = &services.files.tables.lost;
+        let is_new = |id: &&_| facts.loading.contains(id) && !self.repair.given_up.contains(id);
+        let recording_log = persister.recording_log();
+        let Some(entry) = lost.iter().find(is_new).and_then(|id| recording_log.valid_snapshot(*id))
+        else {
+            return;
+        };
+        let mut others = recording_log.snapshots();
+        others.retain(|it| it.service_id == entry.service_id && it.position != entry.position);
+        // An operator can begin a log with a snapshot at position 0.
+        let whole_log = Some(Position(0)).filter(|it| *it < entry.position);
+        let mut starts = others.iter().map(|it| it.position).chain(whole_log);
+        if starts.any(|it| it >= log.start_position()) || core.status().leader().is_some() {
+            self.repair.given_up.push(entry.recording_id);
         }
     }
 

@@ -86,11 +86,14 @@ pub(crate) struct Repair {
     asker: Asker,
     giver: Giver,
     counters: CounterSet,
+    /// The snapshots that this process could not start from, because no member gave their files.
+    pub(crate) given_up: Vec<RecordingId>,
 }
 
 impl Repair {
-    pub(crate) fn new(handle: &Handle, settings: &Settings) -> Self {
+    pub(crate) fn new(handle: &Handle, settings: &Settings, given_up: Vec<RecordingId>) -> Self {
         Self {
+            given_up,
             survey: Survey::default(),
             asker: Asker::new(settings),
             giver: Giver::default(),
@@ -123,7 +126,7 @@ impl Repair {
 
     /// The recordings that have holes.
     pub(crate) fn damaged(&self) -> impl Iterator<Item = RecordingId> {
-        self.survey.iter().map(|(id, _)| id)
+        self.survey.iter().map(|(id, _)| id).chain(self.given_up.iter().copied())
     }
 
     /// Whether the archive has yet to say where the holes are.

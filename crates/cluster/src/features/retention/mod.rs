@@ -29,6 +29,7 @@ use consensus::storage::{CopiedSnapshot, Purge, StorageRule, StorageRules};
 use consensus::{
     Consensus, Control, ElectionState, Input, ModuleState, Outcome, SnapshotSet, Toggle,
 };
+use runtime::point::is_bug_injected;
 use runtime::{Halt, Nanos, Now, Ports, Work};
 use wire::cluster::retention::{DefaultSnapshots, SnapshotStatus};
 use wire::message::Message as _;
@@ -143,6 +144,11 @@ impl Feature for Retention {
         let is_joining = member.facts.joiner_status.is_some();
         if self.is_configured() || is_requested || is_joining || self.has_other_work(now.mono) {
             self.step(member, is_requested, now).map_err(failed)?;
+        }
+        if member.persister.is_idle() {
+            let candidate = self.copier.complete().map(|it| it.entries).unwrap_or_default();
+            let snapshots = (member.persister.recording_log().valid_snapshots(), &candidate[..]);
+            member.services.announce_snapshots(snapshots, member.settings.members.len() == 1);
         }
         Ok(work)
     }
@@ -269,8 +275,7 @@ impl Retention {
             newest: self.snapshots.first().map(|set| (set.clone(), term_base(set))),
             wants_status,
             can_take_snapshot: core.status().can_snapshot_alone() && !differs_from_leader,
-            is_taking_snapshot: core.status().module_state() == ModuleState::Snapshot
-                || !is_durable,
+            is_taking_snapshot: core.status().is_taking_snapshot() || !is_durable,
             // During an election the flag would mean that this member joins from a snapshot.
             is_copying: self.copier.is_copying() && is_active(core),
         }
@@ -428,8 +433,14 @@ impl Retention {
         };
         let source = others.iter().find(|status| status.member == copy.member);
         let newest_at_source = source.and_then(|it| it.newest.as_ref()).map(|(set, _)| set);
-        if !is_usable(copy.original, newest_at_source) {
+        let tables = &member.services.files.tables;
+        let is_lost = copy.entries.iter().any(|it| tables.lost.contains(&it.recording_id));
+        if is_lost || !is_usable(copy.original, newest_at_source) {
             self.copier.discard(archive, now);
+            return Ok(());
+        } else if !copy.entries.iter().all(|it| tables.has_files(it))
+            && !is_bug_injected("copy-without-tables")
+        {
             return Ok(());
         }
         // Only tests switch this rule off.

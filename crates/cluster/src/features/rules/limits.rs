@@ -4,6 +4,8 @@ use runtime::Nanos;
 use runtime::config::{Interval, Setting};
 use wire::cluster::rules::Limit;
 
+const NO_LIMIT: &str = "none";
+
 /// Why a limit was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -13,7 +15,7 @@ pub enum LimitError {
     NotLeader = -1,
     #[error("the cluster is suspended, or busy with a snapshot: try again later")]
     Busy = -2,
-    #[error("limits are in the log only from format 4 on: run `coracle activate` first")]
+    #[error("limits need format 4, and quotas format 7: run `coracle activate` first")]
     NotActivated = -3,
     #[error("this member knows no such limit, or does not allow the value")]
     Invalid = -4,
@@ -36,16 +38,19 @@ impl LimitError {
 /// The name is unknown, or the value is invalid.
 pub fn parse_limit(text: &str) -> Result<(Limit, u64), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as key_bytes=1g")?;
-    let limit = Limit::ALL.into_iter().find(|it| it.name() == name).ok_or_else(|| {
-        format!("{name} is not one of {}", Limit::ALL.map(Limit::name).join(", "))
+    let limit = Limit::KNOWN.iter().copied().find(|it| it.name() == name).ok_or_else(|| {
+        let names: Vec<_> = Limit::KNOWN.iter().map(|it| it.name()).collect();
+        format!("{name} is not one of {}", names.join(", "))
     })?;
     let value = match limit {
+        _ if value == NO_LIMIT => Some(Limit::VALUE_MAX),
         Limit::KeyTime => Interval::parse(value).ok().map(|it| it.0.as_millis().cast_unsigned()),
         _ => <u64 as Setting>::parse(value).ok(),
     };
     let (least, most) = range_of(limit);
     let value = value.filter(|it| is_allowed(limit, *it)).ok_or_else(|| {
-        format!("{name} must be from {} to {}", show(limit, least), show(limit, most))
+        let none = if may_be_none(limit) { ", or none" } else { "" };
+        format!("{name} must be from {} to {}{none}", show(limit, least), show(limit, most))
     })?;
     Ok((limit, value))
 }
@@ -53,7 +58,7 @@ pub fn parse_limit(text: &str) -> Result<(Limit, u64), String> {
 /// The output of `coracle limits`. `values` has the number and the value of each limit.
 pub fn limits_overview(values: impl IntoIterator<Item = (i32, i64)>) -> String {
     let line = |(number, value): (i32, i64)| {
-        let limit = *Limit::ALL.get(usize::try_from(number).ok()?)?;
+        let limit = *Limit::KNOWN.get(usize::try_from(number).ok()?)?;
         Some(setting_text(limit, value.cast_unsigned()))
     };
     values.into_iter().filter_map(line).collect::<Vec<_>>().join("\n")
@@ -65,7 +70,11 @@ pub(crate) fn setting_text(limit: Limit, value: u64) -> String {
 
 pub(super) fn is_allowed(limit: Limit, value: u64) -> bool {
     let (least, most) = range_of(limit);
-    (least..=most).contains(&value)
+    (least..=most).contains(&value) || value == Limit::VALUE_MAX && may_be_none(limit)
+}
+
+const fn may_be_none(limit: Limit) -> bool {
+    matches!(limit, Limit::KeyBytes | Limit::MemoryQuota | Limit::DiskQuota)
 }
 
 const fn range_of(limit: Limit) -> (u64, u64) {
@@ -73,6 +82,7 @@ const fn range_of(limit: Limit) -> (u64, u64) {
         Limit::KeyTime => (1_000, 3_650 * 86_400_000),
         Limit::ReportRecipients => (1, 1 << 24),
         Limit::ReportWindowBytes => (1 << 10, 1 << 30),
+        Limit::DiskQuota => (1 << 10, 1 << 47),
         _ => (1 << 10, 1 << 40),
     }
 }
@@ -81,6 +91,7 @@ fn show(limit: Limit, value: u64) -> String {
     let units = [("g", 30), ("m", 20), ("k", 10)];
     let unit = units.into_iter().find(|it| value > 0 && value.trailing_zeros() >= it.1);
     match (limit, unit) {
+        _ if value == Limit::VALUE_MAX && may_be_none(limit) => NO_LIMIT.to_string(),
         (Limit::KeyTime, _) => match value.cast_signed().checked_mul(1_000_000) {
             Some(nanos) => Interval(Nanos(nanos)).show(),
             None => format!("{value}ms"),
@@ -96,7 +107,13 @@ mod tests {
 
     #[test]
     fn a_limit_is_shown_as_it_is_given() {
-        for text in ["key_bytes=1g", "key_bytes=5000", "key_time=10m", "reports.recipients=2048"] {
+        for text in [
+            "key_bytes=1g",
+            "key_bytes=5000",
+            "disk_quota=none",
+            "key_time=10m",
+            "reports.recipients=2048",
+        ] {
             let (limit, value) = parse_limit(text).unwrap();
             assert_eq!(limits_overview([(limit as i32, value.cast_signed()), (9, 1)]), text);
         }

@@ -123,7 +123,7 @@ impl ConsensusModule {
             (claim.state, claim.term) = (startup.identity.state(), None);
         });
         startup.replacements.update_peers(&mut peers, &startup.settings, channels);
-        let repair = Repair::new(&handle, &startup.settings);
+        let repair = Repair::new(&handle, &startup.settings, self.given_up.clone());
         let resources = Resources { client, startup, services, peers, gauges, repair };
         if !resources.startup.replacements.is_requesting() {
             return self.begin_archive(resources, now);

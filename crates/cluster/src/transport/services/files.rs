@@ -3,8 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use wire::cluster::feed::encoded;
-use wire::cluster::files::{FileMessage, FileRequest};
+use wire::cluster::files::{FileMessage, FileRequest, SnapshotProgress};
 use wire::message::Message as _;
+
+use super::tables::ServiceTables;
 
 /// Further requests displace the oldest. Their senders repeat them.
 const WAITING_MAX: usize = 16;
@@ -30,6 +32,9 @@ pub(crate) struct ServiceFiles {
     pub(crate) requests: FileRequests,
     /// The services that lack files, or cannot write them.
     pub(crate) incomplete: BTreeSet<i32>,
+    pub(crate) tables: ServiceTables,
+    /// Until the core takes them, which must be before it performs further actions.
+    pub(crate) progress: Vec<SnapshotProgress>,
 }
 
 impl ServiceFiles {
@@ -40,6 +45,8 @@ impl ServiceFiles {
                 self.incomplete.insert(it.service_id);
             }
             Ok(Some(FileMessage::FileReport(it))) => drop(self.incomplete.remove(&it.service_id)),
+            Ok(Some(FileMessage::TableReport(it))) => self.tables.on_report(&it),
+            Ok(Some(FileMessage::SnapshotProgress(it))) => self.progress.push(it),
             _ => {}
         }
     }

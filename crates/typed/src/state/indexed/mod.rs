@@ -18,7 +18,8 @@ pub use entries::{Entries, Upkeep};
 pub use list::{Has, Indexes};
 pub use lookup::{Lookup, Page};
 
-/// Declares a further order of the rows of an [`IndexedTable`] (docs/services/indexes.md).
+/// Declares a further order of the rows of an [`IndexedTable`] or of a
+/// [`DiskTable`](crate::DiskTable) (docs/services/indexes.md).
 /// Implement it for a struct without fields.
 pub trait Index: 'static {
     /// The values of the table.
@@ -52,8 +53,12 @@ impl<K: Data> fmt::Display for Conflict<K> {
 impl<K: Data + fmt::Debug> std::error::Error for Conflict<K> {}
 
 impl<K: Data> Conflict<K> {
+    pub(super) const fn new(index: &'static str, row: K) -> Self {
+        Self { index, row }
+    }
+
     /// For operators.
-    fn explain(&self) -> String {
+    pub(super) fn explain(&self) -> String {
         format!("{} refuses the row, because of {self}", self.index)
     }
 }
@@ -310,6 +315,10 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> Stored for IndexedTable<K
     fn checkpoint(&mut self, saved: &mut Saved) -> usize {
         self.entries.begin_journal();
         self.table.checkpoint(saved)
+    }
+
+    fn as_table_mut(&mut self) -> Option<&mut dyn crate::AnyTable> {
+        Some(&mut self.table)
     }
 
     fn release_foreign(&mut self, saved: &Saved) {

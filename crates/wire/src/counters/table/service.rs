@@ -36,6 +36,20 @@ crate::counters! {
     TABLE_ROWS = 948, "Table rows";
     /// Bytes of the numbers and texts in these rows.
     TABLE_BYTES = 949, "Table bytes";
+    /// How much of its quota the fuller kind of tables uses.
+    QUOTA_FILL = 890, "Service quota fill in percent" => "service_quota_fill_percent";
+    /// Length of the files that the tables and keys on disk consist of now.
+    DISK_BYTES = 891, "Service bytes on disk" => "service_disk_bytes";
+    /// Length of the files of tables that the kept snapshots name. Most are among the former.
+    SHELF_BYTES = 892, "Service snapshot file bytes" => "service_snapshot_file_bytes";
+    /// Memory of the changed rows that wait for a flush or a compaction.
+    DISK_BACKLOG = 893, "Service disk backlog bytes" => "service_disk_backlog_bytes";
+    /// Files of tables that a snapshot names, and that are missing or damaged here.
+    LACKING_FILES = 894, "Service lacking table files" => "service_lacking_table_files";
+    /// Files of tables that were copied from other members.
+    COPIED_FILES = 895, "Service copied table file count" => "service_copied_table_files_total";
+    /// Why the files of tables cannot be written: 0 they can, 1 no space, 2 another error.
+    TABLE_WRITE_FAILURE = 896, "Table write failure" => "service_table_write_failure";
     /// The number of the last event that the service has emitted.
     FEED_NEWEST = 880, "Feed newest event" => "service_feed_newest_event";
     /// The number of the first event that this member keeps.

@@ -6,6 +6,7 @@
 //! so the checks rely on no hash of the product.
 
 mod customer;
+mod journal;
 mod program;
 mod releases;
 mod rules;

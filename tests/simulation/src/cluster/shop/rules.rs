@@ -13,6 +13,7 @@ use typed::{
     Context, Events, Index, IndexedTable, OnTimer, Options, Previous, QueryContext, Service, Timers,
 };
 
+use super::journal::{self, Journal};
 use super::program::Program;
 
 /// Customers order the seats from 1 to this one. Seat 0 is always taken, so no table is empty.
@@ -283,6 +284,7 @@ impl<A: Address> Index for ByDeadline<A> {
 #[derive(State)]
 pub(super) struct Shop<A: Address> {
     orders: IndexedTable<u8, Order<A>, ByDeadline<A>>,
+    journal: Journal,
     holds: Timers<u8>,
     reminders: Timers<u64>,
     /// Grows and shrinks, so that a checkpoint serves one handler or several.
@@ -296,8 +298,8 @@ pub(super) struct Shop<A: Address> {
 impl<A: Address> Default for Shop<A> {
     fn default() -> Self {
         let orders = IndexedTable::from_iter([(0, Order::new(1))]);
-        let (holds, reminders, recent) = Default::default();
-        Self { orders, holds, reminders, recent, fees: 0, steps: 0, history: 0 }
+        let (journal, holds, reminders, recent) = Default::default();
+        Self { orders, journal, holds, reminders, recent, fees: 0, steps: 0, history: 0 }
     }
 }
 
@@ -321,6 +323,7 @@ impl<A: Address> Shop<A> {
         self.fees += u64::from(has_fee);
         self.steps += 1;
         self.history = StateHasher::new().hash(before.digest).hash(command.unwrap_or(0)).finish();
+        self.history = journal::enter(&mut self.journal, self.steps, self.history);
         self.recent.resize(self.steps as usize % 80, self.history);
         let receipt = Receipt { command, has_fee, before, after: self.mark() };
         context.emit(&receipt).expect("a receipt is short, and has only integers");
@@ -386,6 +389,7 @@ impl<A: Address> Service for Shop<A> {
     /// No key expires, even if clocks are set forward by hours.
     fn configure(options: &mut Options) {
         options.key_time = Duration::from_secs(365 * 24 * 3_600);
+        options.disk_buffer_bytes = journal::BUFFER_BYTES;
     }
 }
 
@@ -403,6 +407,7 @@ impl<A: Address> OnTimer<u64> for Shop<A> {
         let before = self.mark();
         self.orders.retain(|seat, _| seat % 2 == 0);
         self.holds = Timers::default();
+        self.journal.clear();
         self.step(context, before, None);
         panic_if(|it| !it.is_repaired);
         context.undo();

@@ -38,5 +38,6 @@ mod single_node;
 mod slow_snapshots;
 mod snapshots;
 mod standby;
+mod tables;
 
 type TestResult = Result<(), coracle_simulation::cluster::Failure>;

@@ -1,0 +1,168 @@
+//! Begins, continues and acknowledges the snapshots of a service.
+
+use runtime::{Nanos, Now, Work};
+use wire::cluster::Role;
+use wire::cluster::files::SnapshotProgress;
+
+use super::{Active, CommandedSnapshot, CycleContext, LogState, StopReason};
+use crate::container::log_reader::IncompleteMessage;
+use crate::feed::Feed;
+use crate::snapshot::task::{Progress, SnapshotTask};
+
+/// The files of tables may have to wait for several compactions.
+const TABLES_TIMEOUT: Nanos = Nanos::from_secs(300);
+
+impl Active {
+    pub(super) fn begin_commanded_snapshot(
+        &mut self,
+        commanded_snapshot: &CommandedSnapshot,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<(), String> {
+        self.log = LogState::None;
+        self.incomplete = IncompleteMessage::default();
+        if commanded_snapshot.is_cancelled {
+            return cycle.link.acknowledge(cycle.host.event.position, cycle.host.event.time, -1);
+        }
+        self.begin_snapshot(commanded_snapshot.rate, cycle, now)
+    }
+
+    /// `rate` limits the recording, in bytes per second; 0 means no limit.
+    pub(super) fn begin_snapshot(
+        &mut self,
+        rate: i64,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<(), String> {
+        let event = cycle.host.event;
+        if !cycle.host.gate.allows_snapshot() {
+            cycle.pending_errors.push(format!(
+                "snapshot at {} failed: the services of no quorum have confirmed this state in \
+                 time (docs/services/state-hash.md)",
+                event.position.0
+            ));
+            return cycle.link.acknowledge(event.position, event.time, -1);
+        }
+        // A snapshot is skipped if an earlier container crashed or failed while the service wrote
+        // it: another attempt would probably end in the same way. A new container reads the log
+        // from the last complete snapshot, so it may reach several such snapshots again. The mark
+        // file stores the position of only the last one, so all earlier snapshots are skipped too.
+        if cycle.mark.begin_snapshot(event.position) {
+            let task = SnapshotTask::new(event.position, rate, now);
+            self.snapshot = Some(Box::new(task));
+            return Ok(());
+        }
+        cycle.pending_errors.push(format!(
+            "snapshot at {} is skipped: the service ended while writing this or a later snapshot",
+            event.position.0
+        ));
+        cycle.link.acknowledge(event.position, event.time, -1)
+    }
+
+    /// Continues a snapshot, and acknowledges it once it has ended. The container reads no log
+    /// until then, so that the whole snapshot belongs to one log position.
+    pub(super) fn step_snapshot(
+        &mut self,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<Work, StopReason> {
+        let (Some(task), None) = (&mut self.snapshot, &self.background) else {
+            return Ok(Work::NONE);
+        };
+        let event = cycle.host.event;
+        let recording_id = match poll(task, cycle, now)? {
+            Ok(recording_id) => recording_id,
+            Err(work) => {
+                let Some(id) = task.unbegun_recording().filter(|_| freeze(cycle)) else {
+                    return Ok(work);
+                };
+                report(task, None, cycle);
+                self.background = self.snapshot.take();
+                Some(id)
+            }
+        };
+        self.snapshot = None;
+        // For the module, -1 in place of a recording id means that the snapshot failed.
+        cycle.link.acknowledge(event.position, event.time, recording_id.unwrap_or(-1))?;
+        Ok(Work::done(1))
+    }
+
+    /// Continues a snapshot that is acknowledged, and that the service writes between its events.
+    pub(super) fn step_background(
+        &mut self,
+        cycle: &mut CycleContext<'_>,
+        now: Now,
+    ) -> Result<Work, StopReason> {
+        let Some(task) = &mut self.background else { return Ok(Work::NONE) };
+        // The module has given it up at an election.
+        if cycle.host.event.role != Role::Leader || self.snapshot.is_some() {
+            task.cancel();
+        }
+        match poll(task, cycle, now)? {
+            Ok(recording_id) => report(task, Some(recording_id.is_some()), cycle),
+            Err(work) => return Ok(work),
+        }
+        self.background = None;
+        Ok(Work::done(1))
+    }
+}
+
+/// Returns whether the service can go on, and yet write its present state.
+fn freeze(cycle: &mut CycleContext<'_>) -> bool {
+    cycle.host.event.role == Role::Leader
+        && cycle.files.tables.as_ref().is_some_and(|it| it.allows_background_snapshot())
+        && cycle.host.freeze()
+}
+
+fn report(task: &SnapshotTask, is_recorded: Option<bool>, cycle: &mut CycleContext<'_>) {
+    let (has_ended, is_recorded) = (is_recorded.is_some(), is_recorded == Some(true));
+    let message = SnapshotProgress { log_position: task.position.0, has_ended, is_recorded };
+    cycle.host.requests.push(&message, cycle.host.event.position);
+}
+
+/// The inner result is `Err` while the snapshot runs, and then has its recording unless it failed.
+fn poll(
+    task: &mut SnapshotTask,
+    cycle: &mut CycleContext<'_>,
+    now: Now,
+) -> Result<Result<Option<i64>, Work>, StopReason> {
+    let files = match task.awaits_files() {
+        true => prepare_files(task, cycle, now),
+        false => Ok(true),
+    };
+    let progress = task.poll(cycle.config, cycle.handle, (cycle.host, files), now);
+    if let Some(cause) = cycle.host.take_failure() {
+        return Err(StopReason::Failed(format!("service: {cause}")));
+    }
+    let recording_id = match progress {
+        Progress::Running(work) => return Ok(Err(work)),
+        Progress::Recorded(recording_id) => Some(recording_id),
+        Progress::Failed(cause) => {
+            cycle.pending_errors.push(format!("snapshot at {} failed: {cause}", task.position.0));
+            None
+        }
+    };
+    cycle.mark.end_snapshot();
+    cycle.files.tables.iter_mut().for_each(|it| it.end_snapshot(recording_id));
+    cycle.counters.on_snapshot(now.mono - task.started(), cycle.config.snapshot_threshold);
+    Ok(Ok(recording_id))
+}
+
+/// Whether the files that the snapshot will name are durable.
+fn prepare_files(
+    task: &SnapshotTask,
+    cycle: &mut CycleContext<'_>,
+    now: Now,
+) -> Result<bool, String> {
+    let within = |timeout, cause: &str| match now.mono < task.started() + timeout {
+        true => Ok(false),
+        false => Err(cause.to_string()),
+    };
+    if !Feed::prepare_snapshot(cycle, now.mono)? {
+        return within(cycle.config.archive_timeout, "the disk does not sync the feed");
+    }
+    match cycle.files.tables.as_mut().map_or(Ok(true), |it| it.prepare_snapshot(cycle.host))? {
+        true => Ok(true),
+        false => within(TABLES_TIMEOUT, "the disk does not write the tables"),
+    }
+}

@@ -1,0 +1,83 @@
+//! A snapshot that a service goes on writing after it has acknowledged it, so that the only member
+//! of a cluster keeps serving (docs/operating/snapshots.md).
+//!
+//! The module writes its own part as always, and then becomes active. The snapshot counts only once
+//! the service's part is recorded too. An election before that gives it up.
+
+use wire::position::Position;
+
+use crate::context::Context;
+use crate::interface::id::RecordingId;
+use crate::state::control::{ModuleState, PendingSnapshot};
+use crate::{Consensus, Status};
+
+/// How far the service has come with the recording that it has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServicePart {
+    Recorded,
+    Failed,
+    /// Has the module's part, once that is recorded.
+    Unfinished(Option<RecordingId>),
+}
+
+impl PendingSnapshot {
+    /// Whether only the service's part is missing.
+    pub(crate) const fn is_in_background(&self) -> bool {
+        matches!(self.service_part, ServicePart::Unfinished(Some(_)))
+    }
+}
+
+impl Context {
+    /// Called when the module's part is recorded before that of the service. A shutdown waits.
+    pub(crate) fn leave_snapshot_in_background(&mut self) {
+        if self.control.state == ModuleState::Snapshot && self.control.termination.is_none() {
+            self.control.state = ModuleState::Active;
+            self.state.sessions.on_pause_ended(self.now.mono);
+        }
+    }
+
+    pub(crate) fn give_up_background_snapshot(&mut self) {
+        if let Some(PendingSnapshot {
+            position, service_part: ServicePart::Unfinished(_), ..
+        }) = self.control.snapshot
+        {
+            self.on_service_part(position, ServicePart::Failed);
+        }
+    }
+
+    fn on_service_part(&mut self, position: Position, part: ServicePart) {
+        let Some(snapshot) = self.control.snapshot.as_mut().filter(|it| it.position == position)
+        else {
+            return;
+        };
+        if let ServicePart::Unfinished(module @ Some(_)) =
+            core::mem::replace(&mut snapshot.service_part, part)
+        {
+            self.on_snapshot_taken(module);
+        }
+    }
+}
+
+impl Consensus {
+    /// A service says that its part of the snapshot at `position` is still being written (`None`),
+    /// before it acknowledges the snapshot. Later it says whether that part is recorded.
+    #[doc(hidden)]
+    pub fn on_snapshot_progress(&mut self, position: Position, is_recorded: Option<bool>) {
+        let part = match is_recorded {
+            None => ServicePart::Unfinished(None),
+            Some(true) => ServicePart::Recorded,
+            Some(false) => ServicePart::Failed,
+        };
+        self.ctx.on_service_part(position, part);
+    }
+}
+
+impl Status<'_> {
+    /// Whether a snapshot is under way, also while the module is active.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_taking_snapshot(self) -> bool {
+        let control = &self.0.ctx.control;
+        control.state == ModuleState::Snapshot || control.snapshot.is_some()
+    }
+}

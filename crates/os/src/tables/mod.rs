@@ -1,0 +1,219 @@
+//! Tables on disk, with the library `lsm-tree` (docs/internals/disk-tables.md).
+//!
+//! Each tree has a scratch directory with links to the files of its snapshot. So the library never
+//! deletes a file that a snapshot names, and never opens a state of its own choice.
+
+mod manifest;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::{fs, io};
+
+use lsm_tree::compaction::Leveled;
+use lsm_tree::config::{CompressionPolicy, FilterPolicy, PinningPolicy};
+use lsm_tree::table::filter::standard_bloom::Builder as Filter;
+use lsm_tree::{
+    AbstractTree as _, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue,
+    SeqNo, Table, Tree, ValueType,
+};
+use runtime::files::Files as _;
+use runtime::tables::{Batch, Bytes, Engine, Folders, Manifest, Rows, Version, damaged};
+use tempfile::TempDir;
+
+use crate::files::OsFiles;
+use manifest::Layout;
+
+/// Open files of all trees together. Processes may often have only 1024.
+const DESCRIPTORS_MAX: usize = 200;
+/// So many flushes are compacted together. More of them cost reads, and fewer cost writes.
+const FIRST_LEVEL_RUNS: u8 = 6;
+const LEVEL_RATIO: f32 = 6.0;
+/// Short files keep compactions short. Beyond this many they grow, because each change of a tree
+/// costs time for each of its files.
+const FILES_OF_A_TREE: u64 = 1024;
+const FILE_LENGTHS: Range<u64> = 8 << 20..64 << 20;
+
+#[derive(Clone)]
+pub(crate) struct LsmEngine {
+    folders: Folders,
+    cache: Arc<Cache>,
+    descriptors: Arc<DescriptorTable>,
+}
+
+/// Reads a range of one state of a tree, whose type the library does not export.
+type ReadRange = dyn Fn(Range<&[u8]>) -> Rows + Send + Sync;
+
+/// Reads do not go through the tree, whose lock a flush holds during its syncs.
+struct LsmVersion {
+    /// The newest first. The files of a run are in order, and do not overlap.
+    runs: Vec<Vec<Table>>,
+    read_range: Box<ReadRange>,
+    /// Until a successor takes it. A second successor opens the files again.
+    tree: Mutex<Option<Tree>>,
+    layout: Layout,
+    manifest: Manifest,
+    has_filters: bool,
+    engine: LsmEngine,
+    directory: Arc<TempDir>,
+}
+
+impl LsmEngine {
+    pub(crate) fn new(folders: Folders, cache_bytes: u64) -> Self {
+        let cache = Arc::new(Cache::with_capacity_bytes(cache_bytes));
+        Self { folders, cache, descriptors: Arc::new(DescriptorTable::new(DESCRIPTORS_MAX)) }
+    }
+
+    /// `link` makes the file with an index appear at a path.
+    fn open_tree(
+        &self,
+        layout: &Layout,
+        has_filters: bool,
+        link: impl Fn(usize, &Path) -> io::Result<()>,
+    ) -> io::Result<(Tree, Arc<TempDir>)> {
+        OsFiles.create_directory(&self.folders.scratch)?;
+        let directory = TempDir::with_prefix_in("coracle-tree-", &self.folders.scratch)?;
+        layout.install(directory.path(), link)?;
+        // Filters and indexes are read in parts and through the cache, so memory does not grow.
+        let mut config = Config::new(&directory, Default::default(), Default::default())
+            .use_cache(Arc::clone(&self.cache))
+            .use_descriptor_table(Some(Arc::clone(&self.descriptors)))
+            .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
+            .index_block_partitioning_policy(PinningPolicy::all(true))
+            .filter_block_partitioning_policy(PinningPolicy::all(has_filters));
+        if !has_filters {
+            config = config.filter_policy(FilterPolicy::disabled());
+        }
+        let AnyTree::Standard(tree) = config.open().map_err(to_io)? else {
+            unreachable!("values are not separated from keys");
+        };
+        tree.table_id_counter.set(layout.next_id);
+        Ok((tree, Arc::new(directory)))
+    }
+
+    fn version(
+        &self,
+        (tree, directory): (Tree, Arc<TempDir>),
+        (layout, manifest): (Layout, Manifest),
+        has_filters: bool,
+    ) -> Arc<dyn Version> {
+        let current = tree.current_version();
+        let runs = current.iter_levels().flat_map(|it| it.iter()).map(|it| it.to_vec()).collect();
+        let state = tree.get_version_history_lock().latest_version();
+        let read_range = Box::new(move |range: Range<&[u8]>| -> Rows {
+            let range = range.start.to_vec()..range.end.to_vec();
+            let items = Tree::create_internal_range(state.clone(), &range, SeqNo::MAX, None);
+            let row = |it: InternalValue| (copy(&it.key.user_key), copy(&it.value));
+            Box::new(items.map(move |item| item.map(row).map_err(to_io)))
+        });
+        Arc::new(LsmVersion {
+            runs,
+            read_range,
+            tree: Mutex::new(Some(tree)),
+            layout,
+            manifest,
+            has_filters,
+            engine: self.clone(),
+            directory,
+        })
+    }
+}
+
+impl Engine for LsmEngine {
+    fn open(&self, manifest: Manifest, has_filters: bool) -> io::Result<Arc<dyn Version>> {
+        let layout = Layout::decode(&manifest)?;
+        let tree = self.open_tree(&layout, has_filters, |index, path| {
+            let file = manifest.files[index];
+            let original = self.folders.shelf.join(file.name());
+            let named = |error| damaged(format!("{}: {error}", original.display()));
+            manifest::check_ending(&original, file, layout.files[index]).map_err(named)?;
+            // Tools have their scratch directory on another file system.
+            fs::hard_link(&original, path)
+                .or_else(|_| std::os::unix::fs::symlink(fs::canonicalize(&original)?, path))
+        })?;
+        Ok(self.version(tree, (layout, manifest), has_filters))
+    }
+}
+
+impl Version for LsmVersion {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        let hash = Filter::get_hash(key);
+        for run in &self.runs {
+            let index = run.partition_point(|it| &**it.metadata.key_range.max() < key);
+            if let Some(file) = run.get(index).filter(|it| &**it.metadata.key_range.min() <= key)
+                && let Some(item) = file.get(key, SeqNo::MAX, hash).map_err(to_io)?
+            {
+                return Ok((!item.is_tombstone()).then(|| copy(&item.value)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn range(&self, range: Range<&[u8]>) -> Rows {
+        (self.read_range)(range)
+    }
+
+    fn apply(&self, batch: &Batch) -> io::Result<Arc<dyn Version>> {
+        let own = self.tree.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let link = |index, path: &Path| self.link(index, path);
+        let (tree, directory) = match own {
+            Some(tree) => (tree, Arc::clone(&self.directory)),
+            None => self.engine.open_tree(&self.layout, self.has_filters, link)?,
+        };
+        flush(&tree, batch, self.layout.batches).and_then(|()| compact(&tree)).map_err(to_io)?;
+        let next = self.layout.next(&self.manifest, &tree)?;
+        Ok(self.engine.version((tree, directory), next, self.has_filters))
+    }
+
+    fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    fn link(&self, index: usize, path: &Path) -> io::Result<()> {
+        let own = self.layout.files[index].path_in(self.directory.path());
+        // Some file systems have no hard links.
+        fs::hard_link(&own, path).or_else(|_| fs::copy(&own, path).map(drop))
+    }
+}
+
+/// The library may forget all its earlier states at once, since each version holds its own files.
+fn flush(tree: &Tree, batch: &Batch, number: SeqNo) -> lsm_tree::Result<()> {
+    let items = batch.iter().map(|(key, value)| {
+        let kind = if value.is_some() { ValueType::Value } else { ValueType::Tombstone };
+        let value = value.as_deref().unwrap_or_default();
+        Ok(InternalValue::from_components(&key[..], value, number, kind))
+    });
+    let (files, _) = tree.flush_to_tables(items)?.unwrap_or_default();
+    tree.register_tables(&files, None, None, &[], SeqNo::MAX)
+}
+
+/// Compacts until nothing is due, so that the result does not depend on timing.
+fn compact(tree: &Tree) -> lsm_tree::Result<()> {
+    let length = (tree.disk_space() / FILES_OF_A_TREE).clamp(FILE_LENGTHS.start, FILE_LENGTHS.end);
+    let strategy = Leveled::default()
+        .with_l0_threshold(FIRST_LEVEL_RUNS)
+        .with_level_ratio_policy(vec![LEVEL_RATIO])
+        .with_table_target_size(length);
+    loop {
+        let before = tree.current_version().id();
+        tree.compact(Arc::new(strategy.clone()), SeqNo::MAX)?;
+        if tree.current_version().id() == before {
+            return Ok(());
+        }
+    }
+}
+
+fn copy(bytes: &[u8]) -> Bytes {
+    Bytes::from_slice(bytes)
+}
+
+fn to_io(error: lsm_tree::Error) -> io::Error {
+    use io::ErrorKind::{NotFound, UnexpectedEof};
+    match error {
+        lsm_tree::Error::Io(error) if !matches!(error.kind(), NotFound | UnexpectedEof) => error,
+        lsm_tree::Error::ChecksumMismatch { .. } => damaged("a block has a wrong checksum"),
+        error => damaged(error.to_string()),
+    }
+}

@@ -1,0 +1,80 @@
+//! [`Frozen`]: lets a table write the rows that it had at one moment, while it goes on changing.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::{ARRAY, PAIR, RECORD_LENGTH, Table, check_key, in_row};
+use crate::Data;
+use crate::state::Saved;
+use crate::state::record::{Cursor, append};
+
+/// A table in memory without its types. `saved` is the checkpoint of its field.
+pub trait AnyTable {
+    /// From now on it keeps the rows that change before they are written, or stops that.
+    fn set_frozen(&mut self, is_frozen: bool);
+    /// The next record of the frozen rows, read back, and whether it is the last.
+    fn next_frozen(&mut self, saved: &Saved) -> Result<(Vec<u8>, bool), String>;
+}
+
+pub(super) struct Frozen<K, V> {
+    /// The last key that is written.
+    written: Option<K>,
+    /// What later keys had before their first change.
+    earlier: BTreeMap<K, Option<V>>,
+}
+
+impl<K: Data + Ord, V: Data> Frozen<K, V> {
+    /// Precedes each change of a row. `None` if it cannot be copied.
+    #[cold]
+    pub(super) fn note(&mut self, key: &K, value: Option<&V>) -> Option<()> {
+        if Some(key) > self.written.as_ref() && !self.earlier.contains_key(key) {
+            let value = value.map_or(Some(None), |it| V::copy_of_value(it).map(Some))?;
+            self.earlier.insert(K::copy_of_value(key)?, value);
+        }
+        Some(())
+    }
+
+    fn next_record(&mut self, rows: &BTreeMap<K, V>) -> Result<Vec<u8>, String> {
+        let start = self.written.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut rows = rows.range((start, Bound::Unbounded)).peekable();
+        let (mut record, mut count) = (vec![ARRAY, 0, 0], 0_u16);
+        while record.len() < RECORD_LENGTH {
+            let first = self.earlier.first_entry();
+            let changed = first.filter(|it| rows.peek().is_none_or(|(key, _)| it.key() <= key));
+            let changed = changed.map(|it| it.remove_entry());
+            let present = rows.next_if(|(key, _)| changed.as_ref().is_none_or(|it| it.0 >= **key));
+            let (key, value) = match (&changed, present) {
+                (Some((_, None)), _) => continue,
+                (Some((key, Some(value))), _) | (None, Some((key, value))) => (key, value),
+                (None, None) => break,
+            };
+            record.push(PAIR);
+            let start = record.len();
+            append(&mut record, key);
+            append(&mut record, value);
+            let mut cursor = Cursor::new(&record[start..]);
+            self.written = Some(check_key(&mut cursor, key)?);
+            cursor.read_back(value).map_err(|cause| in_row(key, &cause))?;
+            count += 1;
+        }
+        record[1..3].copy_from_slice(&count.to_be_bytes());
+        Ok(record)
+    }
+}
+
+impl<K: Data + Ord, V: Data> AnyTable for Table<K, V> {
+    fn set_frozen(&mut self, is_frozen: bool) {
+        if let Some(journal) = &mut self.journal {
+            journal.frozen = is_frozen.then(|| Frozen { written: None, earlier: BTreeMap::new() });
+        }
+    }
+
+    fn next_frozen(&mut self, saved: &Saved) -> Result<(Vec<u8>, bool), String> {
+        let is_own = self.belongs_to(saved);
+        let frozen = self.journal.as_mut().filter(|_| is_own).and_then(|it| it.frozen.as_mut());
+        let record =
+            frozen.ok_or("it was replaced as a whole meanwhile")?.next_record(&self.rows)?;
+        let is_last = record.len() < RECORD_LENGTH;
+        Ok((record, is_last))
+    }
+}

@@ -1,0 +1,140 @@
+"""Tests tables on disk with real processes and file systems: faults.py NEW_DIRECTORY CRASHES SEED
+
+It needs root, because each member gets a loop device. Each crash comes while the storage library
+writes. Between them, disks fill up and bits change. In the end, all that was acknowledged is there.
+"""
+
+import contextlib
+import fcntl
+import os
+import random
+import struct
+import subprocess
+import sys
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from members import BIN, IDS, INGRESS, Members, client, run, succeeds, until
+
+# Stops a file system at once, and drops all that is not on its device yet.
+SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
+BATCH = 2_000
+
+
+class Trial:
+    def __init__(self, members: Members, seed: int) -> None:
+        self.members, self.random = members, random.Random(seed)
+        self.count, self.is_over = 0, False
+        self.faults: Counter[str] = Counter()
+
+    def load(self) -> None:
+        """A batch is repeated with its keys until all of it is acknowledged."""
+        while not self.is_over:
+            numbers = [str(self.count), str(self.count + BATCH)]
+            command = [str(BIN / "history"), "load", INGRESS, "random", *numbers]
+            result = subprocess.run(command, capture_output=True, text=True, check=False)
+            assert "wrong" not in result.stderr and "Refus" not in result.stderr, result.stderr
+            self.count += BATCH if result.returncode == 0 else 0
+
+    def mount(self, member: int) -> None:
+        run("mount", "-o", "loop", self.members.root / f"{member}.img", self.members.volume(member))
+
+    def is_writing(self, member: int) -> bool:
+        """Whether the member has a file of a tree open for writing."""
+        with contextlib.suppress(OSError):
+            links = Path(f"/proc/{self.members.processes[member].pid}/fd").iterdir()
+            return any(it.lstat().st_mode & 0o200 and "/open/" in os.readlink(it) for it in links)
+        return False
+
+    def crash(self, cuts_power: bool, victims: list[int]) -> None:
+        until(lambda: self.is_writing(victims[0]), pause=0.001)
+        for member in victims:
+            if cuts_power:
+                assert self.members.volume(member).is_mount()
+                volume = os.open(self.members.volume(member), os.O_RDONLY)
+                fcntl.ioctl(volume, SHUTDOWN, WITHOUT_FLUSH)
+                os.close(volume)
+            self.members.kill(member)
+        for member in victims:
+            if cuts_power:
+                run("umount", self.members.volume(member))
+                self.mount(member)
+            self.members.start(member)
+        self.faults[f"{'power cut' if cuts_power else 'kill'} of {len(victims)}"] += 1
+
+    def fill_disk(self, member: int) -> None:
+        filler = self.members.volume(member) / "filler"
+        with filler.open("wb") as file:
+            for _ in range(30):
+                with contextlib.suppress(OSError):
+                    os.posix_fallocate(file.fileno(), 0, 1 << 40)
+                time.sleep(0.1)
+        filler.unlink()
+        time.sleep(1)
+        # A member whose log cannot be written ends.
+        if self.members.processes[member].poll() is not None:
+            self.members.start(member)
+        self.faults["full disk"] += 1
+
+    def flip_bit(self, member: int) -> None:
+        # A compaction may delete the file first.
+        with contextlib.suppress(OSError, ValueError, IndexError):
+            path = self.random.choice(list(self.members.tables(member).glob("open/*/tables/*")))
+            with path.open("r+b") as file:
+                at = self.random.randrange(path.stat().st_size)
+                byte = os.pread(file.fileno(), 1, at)[0] ^ 1 << self.random.randrange(8)
+                os.pwrite(file.fileno(), bytes([byte]), at)
+            self.faults["changed bit"] += 1
+
+    def inject(self, crashes: int) -> None:
+        for number in range(1, 1 + crashes):
+            until(lambda: all(map(self.members.is_ready, IDS)))
+            order = self.random.sample(IDS, 3)
+            if number % 5 == 0:
+                self.flip_bit(order[2])
+            if number % 25 == 0:
+                self.fill_disk(order[1])
+                print(self.count, "transfers", dict(self.faults))
+            self.crash(self.random.random() < 0.5, order[: self.random.choice([1, 1, 1, 3])])
+
+    def audit_each(self) -> None:
+        """Queries go to any member, so each pair has to pass without the third."""
+        for member in IDS:
+            until(lambda: succeeds("snapshot", self.members.place(self.members.leader())))
+            self.members.kill(member)
+            client("audit", "random", 0, self.count)
+            self.members.start(member)
+        self.members.await_all()
+
+
+def main() -> None:
+    root, crashes, seed = Path(sys.argv[1]).resolve(), int(sys.argv[2]), int(sys.argv[3])
+    os.environ["HISTORY_BUFFER"] = str(8 << 20)
+    options = "keep_snapshots = 2\nsnapshot_log_length = '1m'\nsnapshot_by = 'follower'"
+    trial = Trial(Members(root, options), seed)
+    with contextlib.ExitStack() as cleanup:
+        for member in IDS:
+            run("mkfs.ext4", "-q", root / f"{member}.img", "4g")
+            trial.mount(member)
+            cleanup.callback(run, "umount", trial.members.volume(member))
+        cleanup.callback(trial.members.close)
+        for member in IDS:
+            trial.members.start(member)
+        with ThreadPoolExecutor() as threads:
+            load = threads.submit(trial.load)
+            try:
+                trial.inject(crashes)
+                trial.members.await_all()
+            finally:
+                trial.is_over = True
+                load.result()
+        client("load", "random", trial.count, trial.count + BATCH)
+        trial.count += BATCH
+        trial.audit_each()
+    print(f"the audit of {trial.count} transfers is right after {dict(trial.faults)}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,141 @@
+"""Measures a growing table on disk: measure.py NEW_DIRECTORY rising|random TRANSFERS
+
+It needs root, for a cgroup that limits each member to 1 GiB, including its cached files.
+"""
+
+import os
+import shutil
+import statistics
+import sys
+import threading
+import time
+from pathlib import Path
+
+from members import BIN, CONSENSUS, IDS, Members, client, run, until
+
+MEMORY_BYTES = 1 << 30
+SNAPSHOTS = 20
+
+
+def limit_memory(members: Members) -> None:
+    lines = Path("/proc/self/cgroup").read_text().splitlines()
+    own = dict(line.split(":", 2)[1:] for line in lines).get("memory")
+    parent = Path(f"/sys/fs/cgroup/memory{own}" if own else "/sys/fs/cgroup")
+    for member in IDS:
+        cgroup = members.cgroups[member] = parent / f"history-{os.getpid()}-{member}"
+        cgroup.mkdir()
+        (cgroup / ("memory.limit_in_bytes" if own else "memory.max")).write_text(str(MEMORY_BYTES))
+
+
+def peak_mib(members: Members) -> int:
+    texts = [Path(f"/proc/{it.pid}/status").read_text() for it in members.processes.values()]
+    return max(int(text.split("VmHWM:")[1].split()[0]) for text in texts) >> 10
+
+
+def file_size(members: Members) -> str:
+    lines = run(BIN / "coracle", "describe", members.place(0)).splitlines()
+    return next((" ".join(it.split()[2:4]) for it in lines if it.startswith("on disk")), "none")
+
+
+def snapshot_files(place: Path) -> dict[str, int]:
+    """The files of tables, and those recordings that are not the log, which is the longest."""
+    segments = list(place.glob("archive/*.rec"))
+    log = max(segments, key=lambda it: int(it.stem.split("-")[1])).name.split("-")[0]
+    own = [it for it in segments if not it.name.startswith(f"{log}-")]
+    sizes = {it.name: len(it.read_bytes().rstrip(b"\0")) for it in own}
+    return sizes | {it.name: it.stat().st_size for it in place.glob("cluster/tables-0/*.table")}
+
+
+class Measurement:
+    def __init__(self, members: Members, ids: str) -> None:
+        self.members, self.ids, self.count = members, ids, 0
+
+    def load(self, count: int) -> dict[str, float]:
+        self.count += count
+        return client("load", self.ids, self.count - count, self.count)
+
+    def grow(self, total: int) -> None:
+        for tenth in range(1, 11):
+            figures = self.load(total * tenth // 10 - self.count)
+            sizes = f"peak {peak_mib(self.members)} MiB, files {file_size(self.members)}"
+            print(self.count, figures, sizes)
+
+    def snapshot(self) -> None:
+        run(BIN / "coracle", "snapshot", self.members.place(self.members.leader()))
+
+    def back_up(self, step: int) -> None:
+        """A backup writes what the snapshot has added, besides the log."""
+        copy = self.members.root / "copy"
+        known: dict[str, int] = {}
+        shares = []
+        for _ in range(1 + SNAPSHOTS):
+            self.load(step if known else 1)
+            start = time.monotonic()
+            self.snapshot()
+            seconds = time.monotonic() - start
+            options = ["--host", "127.0.0.1", "--directory", copy, "--keep-snapshots", 1]
+            run(BIN / "coracle", "backup", "--once", "--members", CONSENSUS, *options)
+            files = snapshot_files(copy)
+            new = sum(length for name, length in files.items() if name not in known)
+            shares.append(100 * new / sum(files.values()))
+            print(f"snapshot in {seconds:.1f} s: {new >> 20} MiB, {shares[-1]:.1f} % of the state")
+            known = files
+        print(f"mean {statistics.mean(shares[1:]):.1f} %, worst {max(shares[1:]):.1f} %")
+        print(run(BIN / "coracle", "backup", "verify", copy).splitlines()[-1])
+
+    def fail_over(self) -> None:
+        for _ in range(3):
+            leader = self.members.leader()
+            killer = threading.Timer(0.5, self.members.kill, [leader])
+            killer.start()
+            longest = 0.0
+            while killer.is_alive():
+                longest = max(longest, self.load(100_000)["max_ms"])
+            self.members.start(leader)
+            seconds = self.members.await_all()
+            print(f"failover at {self.count}: longest wait {longest} ms; back in {seconds} s")
+
+    def restart_cold(self) -> None:
+        self.snapshot()
+        time.sleep(3)
+        for member in IDS:
+            self.members.kill(member)
+        for path in self.members.root.glob("*/node/cluster/tables-0/*.table"):
+            with path.open() as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        for member in IDS:
+            self.members.start(member)
+        print(f"a restart of all serves after {until(lambda: self.load(1))} s")
+        for cache in ["cold", "warm"]:
+            print(cache, "look-ups", client("look-up", self.ids, 0, self.count))
+
+    def join(self) -> None:
+        member = (self.members.leader() + 1) % 3
+        self.members.kill(member)
+        shutil.rmtree(self.members.place(member))
+        self.members.start(member)
+        print(f"an empty member joins in {until(lambda: self.members.is_ready(member), 900, 1)} s")
+
+
+def main() -> None:
+    root, ids, total = Path(sys.argv[1]).resolve(), sys.argv[2], int(sys.argv[3])
+    members = Members(root, "keep_snapshots = 2")
+    try:
+        limit_memory(members)
+        for member in IDS:
+            members.start(member)
+        measurement = Measurement(members, ids)
+        measurement.fail_over()
+        measurement.grow(total)
+        measurement.back_up(total // 100)
+        measurement.fail_over()
+        measurement.restart_cold()
+        measurement.join()
+        client("audit", ids, 0, measurement.count)
+        print(f"the audit of {measurement.count} transfers is right")
+    finally:
+        members.close()
+
+
+if __name__ == "__main__":
+    main()
