@@ -11,6 +11,7 @@ import random
 import struct
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -27,11 +28,14 @@ class Trial:
     def __init__(self, members: Members, seed: int) -> None:
         self.members, self.random = members, random.Random(seed)
         self.count, self.is_over = 0, False
+        self.may_load = threading.Event()
         self.faults: Counter[str] = Counter()
 
     def load(self) -> None:
         """A batch is repeated with its keys until all of it is acknowledged."""
         while not self.is_over:
+            if not self.may_load.wait(0.1):
+                continue
             numbers = [str(self.count), str(self.count + BATCH)]
             command = [str(BIN / "history"), "load", INGRESS, "random", *numbers]
             result = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -90,7 +94,10 @@ class Trial:
 
     def inject(self, crashes: int) -> None:
         for number in range(1, 1 + crashes):
+            # Under full load, a member that is behind would hardly gain on the others.
+            self.may_load.clear()
             until(lambda: all(map(self.members.is_ready, IDS)))
+            self.may_load.set()
             order = self.random.sample(IDS, 3)
             if number % 5 == 0:
                 self.flip_bit(order[2])
@@ -111,7 +118,7 @@ class Trial:
 
 def main() -> None:
     root, crashes, seed = Path(sys.argv[1]).resolve(), int(sys.argv[2]), int(sys.argv[3])
-    os.environ["HISTORY_BUFFER"] = str(8 << 20)
+    os.environ["HISTORY_BUFFER"] = str(4 << 20)
     options = "keep_snapshots = 2\nsnapshot_log_length = '1m'\nsnapshot_by = 'follower'"
     trial = Trial(Members(root, options), seed)
     with contextlib.ExitStack() as cleanup:
@@ -126,6 +133,7 @@ def main() -> None:
             load = threads.submit(trial.load)
             try:
                 trial.inject(crashes)
+                trial.may_load.clear()
                 trial.members.await_all()
             finally:
                 trial.is_over = True
