@@ -203,6 +203,7 @@ impl Tables {
             whole_recording_id: snapshots.whole_candidate(&self.shelf).unwrap_or(-1),
             service_id: cycle.config.service_id,
             has_failure: self.failure().is_some(),
+            has_files: self.uses_shelf,
             lost: &lost.iter().flat_map(|(id, _)| id.to_le_bytes()).collect::<Vec<_>>(),
         });
         if report == self.run.reported {

@@ -118,6 +118,8 @@ messages! {
             service_id: i32,
             /// Whether files of tables cannot be written.
             has_failure: bool,
+            /// Whether its snapshots may name such files.
+            has_files: bool = false,
         } [lost]
         /// To the container that has sent a [`TableReport`], after each change: the recordings of
         /// its service's snapshots, as i64, the newest first.

@@ -68,6 +68,9 @@ impl Feature for Backups {
             recording_log: member.persister.recording_log(),
         };
         self.identity = member.facts.identity;
+        if member.services.files.tables.is_used {
+            self.requesters.iter_mut().for_each(|it| it.session.require_tables());
+        }
         let report = |text| member.errors.report(Event::NotAnswered(text));
         let done = self.advance(&status, &mut *member.clients.authenticator, now, report);
         let next = if self.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };

@@ -27,7 +27,7 @@ pub use reply::MemberStatus;
 use crate::files::identity::{QUERY_VERSION, report};
 use crate::transport::authentication::Authenticator;
 use request::{FromBackup, Request};
-use session::{Reply, Session};
+use session::{OMITS_TABLES, Reply, Session};
 
 /// Maximum number of requests that wait for their replies. Further ones are dropped, and their
 /// senders repeat them.
@@ -188,6 +188,7 @@ impl Requester {
             buffer.extend(report::with_state(identity).to_trailer().unwrap_or_default());
         }
         let warning = match reply {
+            Reply::Refusal { detail, .. } if detail == OMITS_TABLES => Some(detail.clone()),
             Reply::Refusal { code, .. } => Some(refusal_warning(*code).to_string()),
             _ => None,
         };

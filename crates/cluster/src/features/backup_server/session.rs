@@ -10,6 +10,10 @@ use super::request::{Request, RequestKind};
 use crate::options::channels;
 use crate::transport::authentication::{self, Authenticator};
 
+/// For the sender, and for the error log.
+pub(super) const OMITS_TABLES: &str = "refused a backup or standby that would not copy the tables \
+    and keys on disk: upgrade it to the version of the members (docs/operating/upgrade.md)";
+
 /// A message to the sender of a request. Every reply except a challenge ends the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
@@ -97,6 +101,15 @@ impl Session {
         match &self.phase {
             Phase::Decided(reply) => Some(reply),
             _ => None,
+        }
+    }
+
+    /// Call this before each `poll` if the snapshots name files of tables. A backup without them
+    /// would look complete, and remove the log from which they could be made again.
+    pub(super) fn require_tables(&mut self) {
+        if self.request.would_omit_tables() {
+            let (code, detail) = (EventCode::Error, OMITS_TABLES.to_string());
+            self.phase = Phase::Decided(Reply::Refusal { code, detail });
         }
     }
 
@@ -234,6 +247,21 @@ mod tests {
         assert_eq!(heartbeat.poll(&mut AcceptAll, now), Some(&Reply::Heartbeat));
         let mut snapshot = session(RequestKind::StandbySnapshot, b"");
         assert_eq!(code(snapshot.poll(&mut AcceptAll, now)), Some(EventCode::Error));
+    }
+
+    #[test]
+    fn only_a_query_of_a_backup_that_would_omit_tables_is_refused_for_them() {
+        for (kind, parameter, expected) in [
+            (QUERY, "", Some(EventCode::Error)),
+            (QUERY, "|copies-tables=true", None),
+            (QUERY, "|alias=snapshot-join", None),
+            (RequestKind::Heartbeat, "", None),
+        ] {
+            let mut session = session(kind, b"");
+            session.request.response_channel.push_str(parameter);
+            session.require_tables();
+            assert_eq!(code(session.poll(&mut AcceptAll, Now::default())), expected, "{parameter}");
+        }
     }
 
     #[test]

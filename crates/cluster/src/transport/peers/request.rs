@@ -10,6 +10,8 @@ use wire::uri::{ChannelUri, key};
 /// Alias of the channel on which a joining member receives the reply to its query. Members answer
 /// such a query during an election too: the leader may need the joining member for its quorum.
 pub(crate) const QUERY_ALIAS: &str = "snapshot-join";
+/// A parameter of the response channel of a query. Its sender copies the files of tables on disk.
+pub(crate) const COPIES_TABLES: &str = "copies-tables";
 
 /// A message of a backup or a standby to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +91,13 @@ impl Request {
     pub(crate) fn is_from_member(&self) -> bool {
         let channel = ChannelUri::parse(&self.response_channel);
         channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(QUERY_ALIAS))
+    }
+
+    /// Whether a backup asks for a snapshot that it would store without the files of its tables.
+    pub(crate) fn would_omit_tables(&self) -> bool {
+        let copies_them =
+            ChannelUri::parse(&self.response_channel).is_ok_and(|it| it.has(COPIES_TABLES));
+        matches!(self.kind, RequestKind::Query { .. }) && !copies_them && !self.is_from_member()
     }
 }
 

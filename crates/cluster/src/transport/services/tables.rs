@@ -13,6 +13,7 @@ pub(crate) struct ServiceTables {
     whole: Option<RecordingId>,
     pub(crate) lost: Vec<RecordingId>,
     pub(crate) has_failure: bool,
+    pub(crate) is_used: bool,
     /// The last [`KeptSnapshots`] that was sent.
     sent: Vec<u8>,
 }
@@ -22,7 +23,7 @@ impl ServiceTables {
         self.container = Some((report.service_id, report.client_id));
         self.whole = Some(RecordingId(report.whole_recording_id));
         self.lost = recording_ids(report.lost).map(RecordingId).collect();
-        self.has_failure = report.has_failure;
+        (self.has_failure, self.is_used) = (report.has_failure, report.has_files);
     }
 
     /// Whether the files of this part of a candidate are durable.
