@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod node;
+mod tables;
 mod typed;
 
 use std::path::Path;
