@@ -118,7 +118,7 @@ class Trial:
 
 def main() -> None:
     root, crashes, seed = Path(sys.argv[1]).resolve(), int(sys.argv[2]), int(sys.argv[3])
-    os.environ["HISTORY_BUFFER"] = str(4 << 20)
+    os.environ["HISTORY_BUFFER"] = str(2 << 20)
     options = "keep_snapshots = 2\nsnapshot_log_length = '1m'\nsnapshot_by = 'follower'"
     trial = Trial(Members(root, options), seed)
     with contextlib.ExitStack() as cleanup:

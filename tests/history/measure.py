@@ -4,8 +4,10 @@ It needs root, for a cgroup that limits each member to 1 GiB, including its cach
 """
 
 import os
+import re
 import shutil
 import statistics
+import subprocess
 import sys
 import threading
 import time
@@ -37,6 +39,11 @@ def file_size(members: Members) -> str:
     return next((" ".join(it.split()[2:4]) for it in lines if it.startswith("on disk")), "none")
 
 
+def newest_snapshot(place: Path) -> int:
+    text = subprocess.run([BIN / "coracle", "describe", place], capture_output=True, check=False)
+    return max(map(int, re.findall(rb"snapshot of the module at (\d+)", text.stdout)), default=0)
+
+
 def snapshot_files(place: Path) -> dict[str, int]:
     """The files of tables, and those recordings that are not the log, which is the longest."""
     segments = list(place.glob("archive/*.rec"))
@@ -56,12 +63,14 @@ class Measurement:
 
     def grow(self, total: int) -> None:
         for tenth in range(1, 11):
-            figures = self.load(total * tenth // 10 - self.count)
+            figures = self.load(max(1, total * tenth // 10 - self.count))
             sizes = f"peak {peak_mib(self.members)} MiB, files {file_size(self.members)}"
             print(self.count, figures, sizes)
 
     def snapshot(self) -> None:
+        """The command waits only for a quorum, and a backup may ask the third member."""
         run(BIN / "coracle", "snapshot", self.members.place(self.members.leader()))
+        until(lambda: len({newest_snapshot(self.members.place(it)) for it in IDS}) == 1, pause=0.3)
 
     def back_up(self, step: int) -> None:
         """A backup writes what the snapshot has added, besides the log."""
@@ -77,6 +86,7 @@ class Measurement:
             run(BIN / "coracle", "backup", "--once", "--members", CONSENSUS, *options)
             files = snapshot_files(copy)
             new = sum(length for name, length in files.items() if name not in known)
+            assert new > 0, "the backup has no new snapshot"
             shares.append(100 * new / sum(files.values()))
             print(f"snapshot in {seconds:.1f} s: {new >> 20} MiB, {shares[-1]:.1f} % of the state")
             known = files
@@ -95,9 +105,9 @@ class Measurement:
             seconds = self.members.await_all()
             print(f"failover at {self.count}: longest wait {longest} ms; back in {seconds} s")
 
-    def restart_cold(self) -> None:
+    def restart_cold(self, later: int) -> None:
         self.snapshot()
-        time.sleep(3)
+        self.load(later)
         for member in IDS:
             self.members.kill(member)
         for path in self.members.root.glob("*/node/cluster/tables-0/*.table"):
@@ -105,7 +115,10 @@ class Measurement:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         for member in IDS:
             self.members.start(member)
-        print(f"a restart of all serves after {until(lambda: self.load(1))} s")
+        seconds = until(lambda: self.load(1))
+        print(f"with {later} transfers after the snapshot, a restart of all serves in {seconds} s")
+
+    def look_up(self) -> None:
         for cache in ["cold", "warm"]:
             print(cache, "look-ups", client("look-up", self.ids, 0, self.count))
 
@@ -129,7 +142,9 @@ def main() -> None:
         measurement.grow(total)
         measurement.back_up(total // 100)
         measurement.fail_over()
-        measurement.restart_cold()
+        measurement.restart_cold(total // 100)
+        measurement.restart_cold(1)
+        measurement.look_up()
         measurement.join()
         client("audit", ids, 0, measurement.count)
         print(f"the audit of {measurement.count} transfers is right")

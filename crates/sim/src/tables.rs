@@ -3,6 +3,7 @@
 //! As there, each batch becomes a file, files are merged, and damage shows when a file is read. A
 //! file stays in memory until a snapshot names it, since no restart could find it before.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::{Bound, Range};
 use std::path::{Path, PathBuf};
@@ -16,6 +17,9 @@ use runtime::tables::{
 
 /// One of so many look-ups misses the cache.
 const READS_PER_MISS: usize = 64;
+
+/// Values, and `None` for each removed key.
+type Entries = BTreeMap<Bytes, Option<Bytes>>;
 
 #[derive(Clone)]
 pub(crate) struct SimEngine {
@@ -33,7 +37,7 @@ struct SimVersion {
 }
 
 struct Run {
-    rows: Batch,
+    rows: Entries,
     /// Whether it shares its bytes with the file on the shelf, as a hard link does.
     is_linked: AtomicBool,
 }
@@ -77,14 +81,16 @@ impl Version for SimVersion {
 
     fn range(&self, range: Range<&[u8]>) -> Rows {
         let bounds = (Bound::Included(range.start), Bound::Excluded(range.end));
-        let mut all = Batch::new();
+        let mut all = Entries::new();
         let rows = self.runs.iter().flat_map(|run| run.rows.range::<[u8], _>(bounds));
         all.extend(rows.map(|(key, value)| (key.clone(), value.clone())));
         Box::new(all.into_iter().filter_map(|(key, value)| Some(Ok((key, value?)))))
     }
 
     fn apply(&self, batch: &Batch) -> io::Result<Arc<dyn Version>> {
-        let (mut next, mut run) = (self.clone(), batch.clone());
+        let (mut next, copy) = (self.clone(), Bytes::from_slice);
+        let mut run: Entries =
+            batch.iter().map(|(key, value)| (copy(key), value.map(copy))).collect();
         while let Some(older) = next.runs.pop_if(|it| it.rows.len() <= 2 * run.len()) {
             next.manifest
                 .files
@@ -117,7 +123,7 @@ impl Version for SimVersion {
 }
 
 /// Each key and each value follows its length, which is -1 for a removal.
-fn encode(run: &Batch) -> Vec<u8> {
+fn encode(run: &Entries) -> Vec<u8> {
     let mut bytes = Vec::new();
     for part in run.iter().flat_map(|(key, value)| [Some(&key[..]), value.as_deref()]) {
         bytes.extend(part.map_or(-1, |it| it.len() as i32).to_le_bytes());
@@ -126,7 +132,7 @@ fn encode(run: &Batch) -> Vec<u8> {
     bytes
 }
 
-fn decode(mut bytes: &[u8]) -> Batch {
+fn decode(mut bytes: &[u8]) -> Entries {
     let mut part = || {
         let length = i32::from_le_bytes(*bytes.split_off(..4)?.first_chunk()?);
         bytes.split_off(..usize::try_from(length).ok()?).map(Bytes::from_slice)

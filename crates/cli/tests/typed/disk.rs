@@ -29,7 +29,7 @@ impl Service for Squares {
     }
 
     fn configure(options: &mut Options) {
-        (options.disk_buffer_bytes, options.disk_cache_bytes) = (100_000, 0);
+        (options.disk_buffer_bytes, options.disk_cache_bytes) = (40_000, 0);
     }
 }
 

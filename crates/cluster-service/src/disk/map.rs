@@ -11,7 +11,7 @@ use super::store::{Flush, Input, Store};
 use crate::StateHasher;
 
 /// What an entry of a buffer takes besides its bytes.
-const ENTRY_BYTES: usize = 112;
+const ENTRY_BYTES: usize = 32;
 /// The room that a journal keeps after a large command, in entries.
 const KEPT_CAPACITY: usize = 1 << 12;
 
@@ -87,7 +87,7 @@ impl DiskMap {
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Bytes> {
         if let Some(value) = self.batches().find_map(|it| it.get(key)) {
-            return value.clone();
+            return value.map(Bytes::from_slice);
         }
         let base = self.base.as_ref().filter(|_| key.len() <= KEY_LENGTH_MAX)?;
         base.version()?.get(key).unwrap_or_else(|error| base.fail(&error))
@@ -105,7 +105,7 @@ impl DiskMap {
             *rows = rows.wrapping_add(sign);
             *bytes = bytes.wrapping_add(sign.wrapping_mul((key.len() + value.len()) as u64));
         }
-        let entry = (new.is_some() || self.has_files()).then(|| new.map(Bytes::from_slice));
+        let entry = (new.is_some() || self.has_files()).then_some(new);
         let earlier = self.set_entry(key, entry);
         match &mut self.journal {
             Some(journal) => journal.entries.push((Bytes::from_slice(key), earlier)),
@@ -117,16 +117,16 @@ impl DiskMap {
     pub(super) fn set_entry(
         &mut self,
         key: &[u8],
-        entry: Option<Option<Bytes>>,
+        entry: Option<Option<&[u8]>>,
     ) -> Option<Option<Bytes>> {
-        let size = |it: &Option<Bytes>| ENTRY_BYTES + key.len() + it.as_ref().map_or(0, Bytes::len);
-        self.sums.buffered += entry.as_ref().map_or(0, size);
+        let size = |it: Option<&[u8]>| ENTRY_BYTES + key.len() + it.map_or(0, <[u8]>::len);
+        self.sums.buffered += entry.map_or(0, size);
         let buffer = Arc::make_mut(&mut self.buffer);
         let earlier = match entry {
-            Some(value) => buffer.insert(Bytes::from_slice(key), value),
+            Some(value) => buffer.insert(key, value),
             None => buffer.remove(key),
         };
-        self.sums.buffered -= earlier.as_ref().map_or(0, size);
+        self.sums.buffered -= earlier.as_ref().map_or(0, |it| size(it.as_deref()));
         earlier
     }
 
@@ -142,7 +142,9 @@ impl DiskMap {
     /// False if there is no checkpoint.
     pub fn roll_back(&mut self) -> bool {
         let Some(Journal { entries, sums }) = self.journal.take() else { return false };
-        entries.into_iter().rev().for_each(|(key, entry)| drop(self.set_entry(&key, entry)));
+        for (key, entry) in entries.iter().rev() {
+            self.set_entry(key, entry.as_ref().map(Option::as_deref));
+        }
         self.sums = sums;
         true
     }

@@ -1,7 +1,7 @@
 //! [`Rows`]: merges the buffer, the batches and the files of a map, from either end of a range.
 
 use std::iter::Peekable;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 
 use runtime::tables::{Bytes, KEY_LENGTH_MAX};
 
@@ -41,8 +41,8 @@ impl<'a> Rows<'a> {
     fn open(&self, is_back: bool) -> Vec<Source<'a>> {
         let (start, end) = (&self.rest.start[..], &self.rest.end[..]);
         let batches = self.map.batches().map(|batch| {
-            let entries = batch.range::<[u8], _>((Bound::Included(start), Bound::Excluded(end)));
-            source(entries.map(|(key, value)| (key.clone(), value.clone())), is_back)
+            let (entries, copy) = (batch.range(self.rest.clone()), Bytes::from_slice);
+            source(entries.map(move |(key, value)| (copy(key), value.map(copy))), is_back)
         });
         let files = self.map.base.as_ref().and_then(|base| {
             let rows = base.version()?.range(start..end);

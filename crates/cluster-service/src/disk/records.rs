@@ -5,8 +5,6 @@
 //! ENTRIES | for each: length i32, key, length i32, value; the length -1 marks a removal
 //! ```
 
-use std::ops::Bound;
-
 use runtime::tables::{Bytes, Manifest, TableFile};
 
 use super::map::Sums;
@@ -41,9 +39,7 @@ impl DiskMap {
         let mut rest = Self::everything();
         [head].into_iter().chain(std::iter::from_fn(move || {
             let (record, last) = if names_files {
-                let bounds = (Bound::Included(&rest.start[..]), Bound::Unbounded);
-                let entries = self.buffer.range::<[u8], _>(bounds);
-                record_of(entries.map(|(key, value)| (key, value.as_ref())))?
+                record_of(self.buffer.range(rest.clone()))?
             } else {
                 record_of(self.range(rest.clone()).map(|(key, value)| (key, Some(value))))?
             };
@@ -79,7 +75,7 @@ impl StoredMap {
             (&ENTRIES, mut rest) => {
                 while !rest.is_empty() {
                     let (key, value) = (take_part(&mut rest)??, take_part(&mut rest)?);
-                    maps.last_mut()?.map.set_entry(key, Some(value.map(Bytes::from_slice)));
+                    maps.last_mut()?.map.set_entry(key, Some(value));
                 }
             }
             _ => return None,

@@ -36,7 +36,9 @@ impl Flusher {
         let work = Work::done(usize::from(result.is_some()));
         if let Some(result) = result {
             // Damage makes the service start again.
-            (self.task, self.failure) = (None, result.err().filter(|_| host.damage().is_none()));
+            let is_damage =
+                |it: &io::Error| it.kind() == io::ErrorKind::InvalidData || host.damage().is_some();
+            (self.task, self.failure) = (None, result.err().filter(|it| !is_damage(it)));
             if let Some(error) = &self.failure {
                 errors.push(format!("cannot write the tables on disk, still trying: {error}"));
                 self.retry_at = now + RETRY_INTERVAL;

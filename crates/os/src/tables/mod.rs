@@ -4,6 +4,7 @@
 //! deletes a file that a snapshot names, and never opens a state of its own choice.
 
 mod manifest;
+mod recent;
 #[cfg(test)]
 mod tests;
 
@@ -25,22 +26,29 @@ use tempfile::TempDir;
 
 use crate::files::OsFiles;
 use manifest::Layout;
+use recent::{Coverage, RecentKeys};
 
 /// Open files of all trees together. Processes may often have only 1024.
 const DESCRIPTORS_MAX: usize = 200;
 /// So many flushes are compacted together. More of them cost reads, and fewer cost writes.
-const FIRST_LEVEL_RUNS: u8 = 6;
+const FIRST_LEVEL_RUNS: u8 = 12;
 const LEVEL_RATIO: f32 = 6.0;
 /// Short files keep compactions short. Beyond this many they grow, because each change of a tree
 /// costs time for each of its files.
 const FILES_OF_A_TREE: u64 = 1024;
 const FILE_LENGTHS: Range<u64> = 8 << 20..64 << 20;
+/// One of so many keys of a batch shows whether they rise.
+const SAMPLE_STEP: usize = 64;
+/// The files of one tree may fill this share of the [`RecentKeys`] at once.
+const FIRST_SHARE: usize = 3;
 
 #[derive(Clone)]
 pub(crate) struct LsmEngine {
     folders: Folders,
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
+    /// Only flushes take this lock.
+    recent: Arc<Mutex<RecentKeys>>,
 }
 
 /// Reads a range of one state of a tree, whose type the library does not export.
@@ -51,6 +59,8 @@ struct LsmVersion {
     /// The newest first. The files of a run are in order, and do not overlap.
     runs: Vec<Vec<Table>>,
     read_range: Box<ReadRange>,
+    /// `None` until keys come out of order. Rising keys lie beyond all files, and need no filter.
+    coverage: Option<Coverage>,
     /// Until a successor takes it. A second successor opens the files again.
     tree: Mutex<Option<Tree>>,
     layout: Layout,
@@ -62,8 +72,14 @@ struct LsmVersion {
 
 impl LsmEngine {
     pub(crate) fn new(folders: Folders, cache_bytes: u64) -> Self {
-        let cache = Arc::new(Cache::with_capacity_bytes(cache_bytes));
-        Self { folders, cache, descriptors: Arc::new(DescriptorTable::new(DESCRIPTORS_MAX)) }
+        let cache = Arc::new(Cache::with_capacity_bytes(cache_bytes / 2));
+        let recent = Arc::new(Mutex::new(RecentKeys::new(cache_bytes as usize / 2)));
+        Self {
+            folders,
+            cache,
+            descriptors: Arc::new(DescriptorTable::new(DESCRIPTORS_MAX)),
+            recent,
+        }
     }
 
     /// `link` makes the file with an index appear at a path.
@@ -98,6 +114,7 @@ impl LsmEngine {
         (tree, directory): (Tree, Arc<TempDir>),
         (layout, manifest): (Layout, Manifest),
         has_filters: bool,
+        coverage: Option<Coverage>,
     ) -> Arc<dyn Version> {
         let current = tree.current_version();
         let runs = current.iter_levels().flat_map(|it| it.iter()).map(|it| it.to_vec()).collect();
@@ -111,6 +128,7 @@ impl LsmEngine {
         Arc::new(LsmVersion {
             runs,
             read_range,
+            coverage,
             tree: Mutex::new(Some(tree)),
             layout,
             manifest,
@@ -133,18 +151,68 @@ impl Engine for LsmEngine {
             fs::hard_link(&original, path)
                 .or_else(|_| std::os::unix::fs::symlink(fs::canonicalize(&original)?, path))
         })?;
-        Ok(self.version(tree, (layout, manifest), has_filters))
+        Ok(self.version(tree, (layout, manifest), has_filters, None))
+    }
+}
+
+impl LsmVersion {
+    /// The files whose range has the key, the newest first.
+    fn files_around(&self, key: &[u8]) -> impl Iterator<Item = &Table> {
+        self.runs.iter().filter_map(move |run| {
+            let index = run.partition_point(|it| &**it.metadata.key_range.max() < key);
+            run.get(index).filter(|it| &**it.metadata.key_range.min() <= key)
+        })
+    }
+
+    /// The coverage of the version that has this batch too.
+    fn cover(&self, batch: &Batch) -> lsm_tree::Result<Option<Coverage>> {
+        let keys = || batch.iter().map(|(key, _)| key);
+        let is_out_of_order = || {
+            let (inside, outside): (Vec<_>, Vec<_>) = keys()
+                .step_by(SAMPLE_STEP)
+                .partition(|key| self.files_around(key).next().is_some());
+            inside.len() > outside.len()
+        };
+        let recent = &mut *self.engine.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut coverage = match &self.coverage {
+            Some(coverage) => coverage.clone(),
+            None if self.has_filters && is_out_of_order() => self.cover_files(recent)?,
+            None => return Ok(None),
+        };
+        let hashes: Vec<_> = keys().map(Filter::get_hash).collect();
+        recent.add(&mut coverage, &hashes, self.layout.batches + 1);
+        Ok(Some(coverage))
+    }
+
+    /// Reads the keys of the newest runs, so that a restarted member is as fast as the others.
+    fn cover_files(&self, recent: &mut RecentKeys) -> lsm_tree::Result<Coverage> {
+        let counts = self.runs.iter().scan(0, |sum, run| {
+            *sum += run.iter().map(|it| it.metadata.item_count as usize).sum::<usize>();
+            Some(*sum)
+        });
+        let fitting = counts.take_while(|it| *it <= recent.capacity() / FIRST_SHARE).count();
+        let (newer, older) = self.runs.split_at(fitting);
+        let ends = older.iter().flatten().map(|it| it.get_highest_seqno() + 1);
+        let mut coverage = Coverage::new(ends.max().unwrap_or(0));
+        for file in newer.iter().flatten() {
+            let hashes = file.scan()?.map(|item| Ok(Filter::get_hash(&item?.key.user_key)));
+            let hashes: Vec<_> = hashes.collect::<lsm_tree::Result<_>>()?;
+            recent.add(&mut coverage, &hashes, self.layout.batches);
+        }
+        Ok(coverage)
     }
 }
 
 impl Version for LsmVersion {
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         let hash = Filter::get_hash(key);
-        for run in &self.runs {
-            let index = run.partition_point(|it| &**it.metadata.key_range.max() < key);
-            if let Some(file) = run.get(index).filter(|it| &**it.metadata.key_range.min() <= key)
-                && let Some(item) = file.get(key, SeqNo::MAX, hash).map_err(to_io)?
-            {
+        let end = self.coverage.as_ref().map_or(SeqNo::MAX, |it| it.absent_from(hash));
+        if end == 0 {
+            return Ok(None);
+        }
+        for file in self.files_around(key) {
+            // The library skips a file that has only later batches.
+            if let Some(item) = file.get(key, end, hash).map_err(to_io)? {
                 return Ok((!item.is_tombstone()).then(|| copy(&item.value)));
             }
         }
@@ -164,7 +232,8 @@ impl Version for LsmVersion {
         };
         flush(&tree, batch, self.layout.batches).and_then(|()| compact(&tree)).map_err(to_io)?;
         let next = self.layout.next(&self.manifest, &tree)?;
-        Ok(self.engine.version((tree, directory), next, self.has_filters))
+        let coverage = self.cover(batch).map_err(to_io)?;
+        Ok(self.engine.version((tree, directory), next, self.has_filters, coverage))
     }
 
     fn manifest(&self) -> &Manifest {
@@ -182,8 +251,7 @@ impl Version for LsmVersion {
 fn flush(tree: &Tree, batch: &Batch, number: SeqNo) -> lsm_tree::Result<()> {
     let items = batch.iter().map(|(key, value)| {
         let kind = if value.is_some() { ValueType::Value } else { ValueType::Tombstone };
-        let value = value.as_deref().unwrap_or_default();
-        Ok(InternalValue::from_components(&key[..], value, number, kind))
+        Ok(InternalValue::from_components(key, value.unwrap_or_default(), number, kind))
     });
     let (files, _) = tree.flush_to_tables(items)?.unwrap_or_default();
     tree.register_tables(&files, None, None, &[], SeqNo::MAX)

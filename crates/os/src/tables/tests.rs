@@ -41,11 +41,12 @@ fn key(number: u64) -> Bytes {
 }
 
 fn batch(rng: &mut Rng, keys: Range<u64>, count: usize) -> Batch {
-    let row = |_| {
+    let mut batch = Batch::default();
+    for _ in 0..count {
         let value = rng.chance(0.8).then(|| key(rng.below(1 << 60)));
-        (key(keys.start + rng.below(keys.end - keys.start)), value)
-    };
-    (0..count).map(row).collect()
+        batch.insert(&key(keys.start + rng.below(keys.end - keys.start)), value.as_deref());
+    }
+    batch
 }
 
 fn rows(version: &dyn Version) -> io::Result<BTreeMap<Bytes, Bytes>> {
@@ -55,12 +56,12 @@ fn rows(version: &dyn Version) -> io::Result<BTreeMap<Bytes, Bytes>> {
 #[test]
 fn a_host_that_restarts_writes_the_same_files_and_reads_the_newest_values() {
     let (mut steady, mut restarted) = (Host::new(), Host::new());
-    let (mut rng, mut model) = (Rng::new(1, "tables"), Batch::new());
+    let (mut rng, mut model) = (Rng::new(1, "tables"), BTreeMap::new());
     for round in 0..100 {
         let start = rng.below(2_000);
         let batch = batch(&mut rng, start..start + 500, 200);
         [&mut steady, &mut restarted].into_iter().for_each(|it| it.apply(&batch));
-        model.extend(batch);
+        model.extend(batch.iter().map(|(key, value)| (copy(key), value.map(copy))));
         if round % 7 == 0 {
             restarted.restart();
         }
@@ -70,6 +71,7 @@ fn a_host_that_restarts_writes_the_same_files_and_reads_the_newest_values() {
         for (key, value) in &model {
             assert_eq!(all.get(key), value.as_ref());
             assert_eq!(restarted.version.get(key).unwrap(), *value);
+            assert_eq!(steady.version.get(key).unwrap(), *value);
         }
     }
     let trees: Vec<_> = fs::read_dir(&steady.engine.folders.scratch).unwrap().flatten().collect();
@@ -93,8 +95,12 @@ fn a_version_outlives_the_compaction_of_its_files_and_can_have_a_second_successo
 #[test]
 fn more_files_than_descriptors_are_read_with_a_tiny_cache() {
     let (mut host, count) = (Host::new(), DESCRIPTORS_MAX as u64 + 60);
-    (0..count)
-        .for_each(|it| host.apply(&[0, 2].map(|at| (key(3 * it + at), Some(key(it)))).into()));
+    for number in 0..count {
+        let mut batch = Batch::default();
+        batch.insert(&key(3 * number), Some(&key(number)));
+        batch.insert(&key(3 * number + 2), Some(&key(number)));
+        host.apply(&batch);
+    }
     assert_eq!(host.version.manifest().files.len() as u64, count);
     for number in 0..3 * count {
         let expected = (number % 3 != 1).then(|| key(number / 3));
@@ -123,7 +129,7 @@ fn a_changed_byte_gives_an_error_or_the_right_rows() {
         };
         let backwards: io::Result<BTreeMap<_, _>> = version.range(&[0]..&[1]).rev().collect();
         let scans = [rows(&*version), backwards].map(|it| it.map(|rows| rows == all));
-        let gets = batch.iter().step_by(40).map(|(key, it)| Ok(version.get(key)? == *it));
+        let gets = batch.iter().step_by(40).map(|(key, it)| Ok(version.get(key)?.as_deref() == it));
         let results: Vec<_> = gets.chain(scans).collect();
         assert!(results.iter().flatten().all(|is_right| *is_right), "byte {at}");
         errors += usize::from(results.iter().any(Result::is_err));

@@ -95,7 +95,7 @@ impl<const RULES: u32, const FACTOR: i8> Service for OnDisk<RULES, FACTOR> {
     }
 
     fn configure(options: &mut Options) {
-        options.disk_buffer_bytes = 4_000;
+        options.disk_buffer_bytes = 1_800;
     }
 
     fn previous() -> Option<Previous<Self>> {

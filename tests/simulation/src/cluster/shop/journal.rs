@@ -4,7 +4,7 @@ use cluster_service::StateHasher;
 use typed::{DiskTable, Index};
 
 /// A few steps fill this buffer.
-pub(super) const BUFFER_BYTES: usize = 6_000;
+pub(super) const BUFFER_BYTES: usize = 2_400;
 const DRAWERS: u64 = 7;
 
 /// A digest for each step that was not removed.

@@ -3,7 +3,8 @@
 //! A tree is a series of immutable [`Version`]s. The same batches must lead to the same files on
 //! each host, also across restarts. An error of the kind `InvalidData` means a damaged file.
 
-use std::collections::BTreeMap;
+mod batch;
+
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ pub use wire::cluster::files::TableFile;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::files::{File, read_exact_at};
+pub use batch::Batch;
 
 /// No key is longer, or empty. A bound of a range may have a few bytes more.
 pub const KEY_LENGTH_MAX: usize = 32 << 10;
@@ -21,8 +23,6 @@ const PIECE_LENGTH: u64 = 256 << 10;
 
 /// A key or a value. Most need no allocation.
 pub type Bytes = smallvec::SmallVec<[u8; 32]>;
-/// New values, and `None` for each removed key.
-pub type Batch = BTreeMap<Bytes, Option<Bytes>>;
 /// Keys with their values.
 pub type Rows = Box<dyn DoubleEndedIterator<Item = io::Result<(Bytes, Bytes)>> + Send>;
 
