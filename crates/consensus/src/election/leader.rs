@@ -432,10 +432,10 @@ impl Leader {
     }
 
     /// Whether to begin an election, so that a member that has started with an empty cluster
-    /// directory can take part. A leader that has just completed its election first gives the
-    /// followers time to report.
+    /// directory can take part. A new leader first gives the followers time to report. It need not
+    /// wait until they have replayed their logs, since the newcomer may be ready before them.
     fn should_admit_newcomer(&self, ctx: &Context) -> bool {
-        self.is_election_complete()
+        matches!(self.step, Step::Ready | Step::Leading)
             && self.completed_at + ctx.wait(Wait::Heartbeat) <= ctx.mono()
             && ctx.control.is_settled()
             && ctx.can_admit_newcomer()
