@@ -35,6 +35,8 @@ const CANCELLED: &str = "cancelled because of an election or a shutdown";
 /// A snapshot in progress.
 pub(crate) struct SnapshotTask {
     pub(crate) position: Position,
+    /// False for a follower or a standby that takes it alone.
+    pub(crate) is_by_all: bool,
     started: Nanos,
     stage: Stage,
     /// Limit of the recording in bytes per second; 0 means no limit.
@@ -72,7 +74,8 @@ pub(crate) enum Progress {
 
 impl SnapshotTask {
     pub(crate) const fn new(position: Position, rate: i64, now: Now) -> Self {
-        Self { position, started: now.mono, stage: Stage::AwaitingFiles, rate, is_cancelled: false }
+        let (started, stage) = (now.mono, Stage::AwaitingFiles);
+        Self { position, is_by_all: true, started, stage, rate, is_cancelled: false }
     }
 
     /// Makes the snapshot fail, without recording any more of it.

@@ -11,6 +11,8 @@ use crate::snapshot::task::{Progress, SnapshotTask};
 
 /// The files of tables may have to wait for several compactions.
 const TABLES_TIMEOUT: Nanos = Nanos::from_secs(300);
+/// The limit for a snapshot that all members take, since nobody answers clients meanwhile.
+const TABLES_TIMEOUT_BY_ALL: Nanos = Nanos::from_secs(30);
 
 impl Active {
     pub(super) fn begin_commanded_snapshot(
@@ -24,7 +26,9 @@ impl Active {
         if commanded_snapshot.is_cancelled {
             return cycle.link.acknowledge(cycle.host.event.position, cycle.host.event.time, -1);
         }
-        self.begin_snapshot(commanded_snapshot.rate, cycle, now)
+        self.begin_snapshot(commanded_snapshot.rate, cycle, now)?;
+        self.snapshot.iter_mut().for_each(|it| it.is_by_all = false);
+        Ok(())
     }
 
     /// `rate` limits the recording, in bytes per second; 0 means no limit.
@@ -163,6 +167,9 @@ fn prepare_files(
     }
     match cycle.files.tables.as_mut().map_or(Ok(true), |it| it.prepare_snapshot(cycle.host))? {
         true => Ok(true),
-        false => within(TABLES_TIMEOUT, "the disk does not write the tables"),
+        false => {
+            let timeout = if task.is_by_all { TABLES_TIMEOUT_BY_ALL } else { TABLES_TIMEOUT };
+            within(timeout, "the disk does not write the tables")
+        }
     }
 }
