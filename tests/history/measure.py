@@ -29,7 +29,15 @@ def limit_memory(members: Members) -> None:
         (cgroup / ("memory.limit_in_bytes" if own else "memory.max")).write_text(str(MEMORY_BYTES))
 
 
+def memory_mib(members: Members) -> int:
+    """What the system cannot take from a member: all but its cached files."""
+    texts = [(it / "memory.stat").read_text() for it in members.cgroups.values()]
+    parts = [re.findall(r"^(?:anon|rss|shmem) (\d+)", text, re.MULTILINE) for text in texts]
+    return max(sum(map(int, it)) for it in parts) >> 20
+
+
 def peak_mib(members: Members) -> int:
+    """It counts shared memory once for each of its mappings."""
     texts = [Path(f"/proc/{it.pid}/status").read_text() for it in members.processes.values()]
     return max(int(text.split("VmHWM:")[1].split()[0]) for text in texts) >> 10
 
@@ -64,12 +72,13 @@ class Measurement:
     def grow(self, total: int) -> None:
         for tenth in range(1, 11):
             figures = self.load(max(1, total * tenth // 10 - self.count))
-            sizes = f"peak {peak_mib(self.members)} MiB, files {file_size(self.members)}"
-            print(self.count, figures, sizes)
+            memory = f"{memory_mib(self.members)} MiB, peak RSS {peak_mib(self.members)} MiB"
+            print(self.count, figures, f"memory {memory}, files {file_size(self.members)}")
 
     def snapshot(self) -> None:
         """The command waits only for a quorum, and a backup may ask the third member."""
-        run(BIN / "coracle", "snapshot", self.members.place(self.members.leader()))
+        leader = self.members.place(self.members.leader())
+        run(BIN / "coracle", "snapshot", leader, "--timeout", 300)
         until(lambda: len({newest_snapshot(self.members.place(it)) for it in IDS}) == 1, pause=0.3)
 
     def back_up(self, step: int) -> None:

@@ -106,7 +106,7 @@ pub struct Options {
     /// Memory for the recent changes of all tables and keys on disk; 64 MiB by default. Up to three
     /// times as much more waits for a slow disk. It decides no result.
     pub disk_buffer_bytes: usize,
-    /// Memory for the cache of their files; 256 MiB by default. It decides no result.
+    /// Memory for the cache of their files; 192 MiB by default. It decides no result.
     pub disk_cache_bytes: usize,
 }
 
@@ -122,7 +122,7 @@ impl Default for Options {
             memory_quota: usize::MAX,
             disk_quota: u64::MAX,
             disk_buffer_bytes: 64 << 20,
-            disk_cache_bytes: 256 << 20,
+            disk_cache_bytes: 192 << 20,
         }
     }
 }

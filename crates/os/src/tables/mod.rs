@@ -33,6 +33,8 @@ const DESCRIPTORS_MAX: usize = 200;
 /// So many flushes are compacted together. More of them cost reads, and fewer cost writes.
 const FIRST_LEVEL_RUNS: u8 = 12;
 const LEVEL_RATIO: f32 = 6.0;
+/// How often a row with a random key is written in each level, on average.
+const WRITES_PER_LEVEL: u64 = 3;
 /// Short files keep compactions short. Beyond this many they grow, because each change of a tree
 /// costs time for each of its files.
 const FILES_OF_A_TREE: u64 = 1024;
@@ -230,7 +232,9 @@ impl Version for LsmVersion {
             Some(tree) => (tree, Arc::clone(&self.directory)),
             None => self.engine.open_tree(&self.layout, self.has_filters, link)?,
         };
-        flush(&tree, batch, self.layout.batches).and_then(|()| compact(&tree)).map_err(to_io)?;
+        flush(&tree, batch, self.layout.batches)
+            .and_then(|it| compact(&tree, it, FILE_LENGTHS))
+            .map_err(to_io)?;
         let next = self.layout.next(&self.manifest, &tree)?;
         let coverage = self.cover(batch).map_err(to_io)?;
         Ok(self.engine.version((tree, directory), next, self.has_filters, coverage))
@@ -247,30 +251,45 @@ impl Version for LsmVersion {
     }
 }
 
-/// The library may forget all its earlier states at once, since each version holds its own files.
-fn flush(tree: &Tree, batch: &Batch, number: SeqNo) -> lsm_tree::Result<()> {
+/// Returns the length of the new files.
+fn flush(tree: &Tree, batch: &Batch, number: SeqNo) -> lsm_tree::Result<u64> {
     let items = batch.iter().map(|(key, value)| {
         let kind = if value.is_some() { ValueType::Value } else { ValueType::Tombstone };
         Ok(InternalValue::from_components(key, value.unwrap_or_default(), number, kind))
     });
     let (files, _) = tree.flush_to_tables(items)?.unwrap_or_default();
-    tree.register_tables(&files, None, None, &[], SeqNo::MAX)
+    // The library may forget its earlier states at once, since each version holds its own files.
+    tree.register_tables(&files, None, None, &[], SeqNo::MAX)?;
+    Ok(bytes_of(files.iter()))
 }
 
-/// Compacts until nothing is due, so that the result does not depend on timing.
-fn compact(tree: &Tree) -> lsm_tree::Result<()> {
-    let length = (tree.disk_space() / FILES_OF_A_TREE).clamp(FILE_LENGTHS.start, FILE_LENGTHS.end);
+/// Compacts by an amount that follows from the flush, so that the result does not depend on timing.
+///
+/// A compaction of the first level makes many others due. Snapshots and sealed buffers would wait
+/// for all of them, so they are spread over the flushes until that level is full again.
+fn compact(tree: &Tree, flushed_bytes: u64, lengths: Range<u64>) -> lsm_tree::Result<()> {
+    let length = (tree.disk_space() / FILES_OF_A_TREE).clamp(lengths.start, lengths.end);
     let strategy = Leveled::default()
         .with_l0_threshold(FIRST_LEVEL_RUNS)
         .with_level_ratio_policy(vec![LEVEL_RATIO])
         .with_table_target_size(length);
-    loop {
-        let before = tree.current_version().id();
+    let levels = tree.current_version().iter_levels().skip(1).filter(|it| !it.is_empty()).count();
+    let mut budget = flushed_bytes * WRITES_PER_LEVEL * levels.max(1) as u64;
+    while budget > 0 || tree.current_version().l0().table_count() >= FIRST_LEVEL_RUNS.into() {
+        let (before, first_new) = (tree.current_version().id(), tree.next_table_id());
         tree.compact(Arc::new(strategy.clone()), SeqNo::MAX)?;
-        if tree.current_version().id() == before {
-            return Ok(());
+        let after = tree.current_version();
+        if after.id() == before {
+            break;
         }
+        budget =
+            budget.saturating_sub(bytes_of(after.iter_tables().filter(|it| it.id() >= first_new)));
     }
+    Ok(())
+}
+
+fn bytes_of<'a>(files: impl Iterator<Item = &'a Table>) -> u64 {
+    files.map(|it| it.metadata.file_size).sum()
 }
 
 fn copy(bytes: &[u8]) -> Bytes {

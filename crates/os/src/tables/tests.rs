@@ -93,6 +93,22 @@ fn a_version_outlives_the_compaction_of_its_files_and_can_have_a_second_successo
 }
 
 #[test]
+fn the_work_after_one_flush_does_not_grow_with_the_tree() {
+    let (host, mut rng) = (Host::new(), Rng::new(5, "tables"));
+    let layout = Layout::decode(&Manifest::default()).unwrap();
+    let (tree, _directory) = host.engine.open_tree(&layout, false, |_, _| Ok(())).unwrap();
+    for number in 0..150 {
+        let flushed = flush(&tree, &batch(&mut rng, 0..1 << 50, 2_000), number).unwrap();
+        let first_new = tree.next_table_id();
+        compact(&tree, flushed, 20_000..20_001).unwrap();
+        let version = tree.current_version();
+        let written = bytes_of(version.iter_tables().filter(|it| it.id() >= first_new));
+        assert!(written < 2 * u64::from(FIRST_LEVEL_RUNS) * flushed, "{number}: {written}");
+        assert!(version.l0().table_count() < FIRST_LEVEL_RUNS.into());
+    }
+}
+
+#[test]
 fn more_files_than_descriptors_are_read_with_a_tiny_cache() {
     let (mut host, count) = (Host::new(), DESCRIPTORS_MAX as u64 + 60);
     for number in 0..count {
