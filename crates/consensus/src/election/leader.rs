@@ -432,11 +432,11 @@ impl Leader {
     }
 
     /// Whether to begin an election, so that a member that has started with an empty cluster
-    /// directory can take part. A new leader first gives the followers time to report. It need not
-    /// wait until they have replayed their logs, since the newcomer may be ready before them.
+    /// directory can take part. A leader that has just completed its election first gives the
+    /// followers time to report. One that still waits for them has no service to interrupt.
     fn should_admit_newcomer(&self, ctx: &Context) -> bool {
-        matches!(self.step, Step::Ready | Step::Leading)
-            && self.completed_at + ctx.wait(Wait::Heartbeat) <= ctx.mono()
+        let has_waited = || self.completed_at + ctx.wait(Wait::Heartbeat) <= ctx.mono();
+        (self.is_election_complete() && has_waited() || matches!(self.step, Step::Ready))
             && ctx.control.is_settled()
             && ctx.can_admit_newcomer()
     }
