@@ -12,7 +12,7 @@ use super::frames::Disk;
 use super::node::{CoreView, leader_timeout};
 use super::oracle::Oracle;
 use super::pieces::Scar;
-use super::recovery::RecoveryTimes;
+use super::recovery::{RecoveryQuorum, RecoveryTimes};
 use super::votes::Votes;
 use super::{records, retention};
 use crate::lock;
@@ -66,8 +66,7 @@ pub(super) struct MemberChecker {
     pub(super) first_term_base: i64,
     oracle: Arc<Mutex<Oracle>>,
     votes: Arc<Mutex<Votes>>,
-    /// Smallest number of members that is more than half of all.
-    quorum: usize,
+    recovery_quorum: RecoveryQuorum,
     members: Vec<MemberRecord>,
     /// The leader of each term.
     leaders: BTreeMap<i64, usize>,
@@ -112,7 +111,7 @@ impl MemberChecker {
         Self {
             oracle,
             votes,
-            quorum,
+            recovery_quorum: RecoveryQuorum::new(quorum),
             members,
             leaders: BTreeMap::new(),
             committed: Vec::new(),
@@ -302,7 +301,7 @@ impl MemberChecker {
 
     /// Starts to measure times without a leader. `at` is the time at which the last fault ends.
     pub(super) fn measure_recovery(&mut self, at: Nanos) {
-        self.recovery = Some(RecoveryTimes::new(self.quorum, at));
+        self.recovery = Some(RecoveryTimes::new(at));
     }
 
     /// How many leadership terms had a leader so far.
@@ -334,7 +333,8 @@ impl MemberChecker {
         }
         if let Some(recovery) = &mut self.recovery {
             let committed = as_position(self.committed.len());
-            recovery.update(self.members.iter().map(|record| record.last), committed, now);
+            let views = self.members.iter().map(|record| record.last);
+            recovery.update(views, self.recovery_quorum, committed, now);
             if recovery.is_overdue(self.leaderless_max) {
                 let millis = recovery.longest_leaderless.as_millis();
                 lock(&self.oracle).fail(format!("I-20: no leader for {millis} ms"));
@@ -381,6 +381,7 @@ impl MemberChecker {
         }
         let record = &mut self.members[member];
         record.commit_max = record.commit_max.max(view.commit);
+        self.recovery_quorum.observe(&view, record.configured_members);
         // The leader may still count the lost part of the log for the quorum.
         if view.has_lost_entries && view.append < last.append {
             record.append_at_exit = last.append;

@@ -13,10 +13,38 @@ use runtime::Nanos;
 
 use super::node::{CoreView, leader_timeout};
 
+/// The members without which no election can succeed. After a change of the list of members, a
+/// candidate also needs a majority of the list with which the last leader was elected.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecoveryQuorum {
+    of_all: usize,
+    /// The term of the last leader and the length of its list, which begins with member 0.
+    last_election: Option<(i64, usize)>,
+}
+
+impl RecoveryQuorum {
+    pub(super) const fn new(of_all: usize) -> Self {
+        Self { of_all, last_election: None }
+    }
+
+    pub(super) fn observe(&mut self, view: &CoreView, listed: usize) {
+        let has_won = ElectionState::LeaderLogReplication..=ElectionState::LeaderReady;
+        if view.is_leading || has_won.contains(&view.election) {
+            self.last_election = self.last_election.max(Some((view.term, listed)));
+        }
+    }
+
+    /// `recovered` has an item for each member.
+    fn is_reached(self, recovered: impl Iterator<Item = bool> + Clone) -> bool {
+        let among = |listed| recovered.clone().take(listed).filter(|it| *it).count();
+        among(usize::MAX) >= self.of_all
+            && self.last_election.is_none_or(|(_, listed)| among(listed) > listed / 2)
+    }
+}
+
 /// Times since faults ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecoveryTimes {
-    quorum: usize,
     /// When the last fault ends. The pause of a member can end later than all other faults.
     faults_end: Nanos,
     /// Since when there has been no leader; `None` while there is one. Until faults have ended and
@@ -32,9 +60,8 @@ pub(super) struct RecoveryTimes {
 }
 
 impl RecoveryTimes {
-    pub(super) const fn new(quorum: usize, faults_end: Nanos) -> Self {
+    pub(super) const fn new(faults_end: Nanos) -> Self {
         Self {
-            quorum,
             faults_end,
             leaderless_since: Some(faults_end),
             recovery_time: None,
@@ -61,6 +88,7 @@ impl RecoveryTimes {
     pub(super) fn update(
         &mut self,
         views: impl Iterator<Item = CoreView> + Clone,
+        quorum: RecoveryQuorum,
         committed: i64,
         now: Nanos,
     ) {
@@ -69,13 +97,13 @@ impl RecoveryTimes {
             let is_replaying = matches!(view.election, FollowerReplay | LeaderReplay);
             view.is_recovered && view.append >= committed && !view.has_needed_hole && !is_replaying
         };
-        let recovered = views.clone().filter(has_recovered).count();
-        if now < self.faults_end || recovered < self.quorum {
+        let recovered = views.clone().map(|view| has_recovered(&view));
+        if now < self.faults_end || !quorum.is_reached(recovered) {
             self.leaderless_since = Some(now);
             return;
         }
         self.recovery_time.get_or_insert(now - self.faults_end);
-        if self.has_leader_with_quorum(views) {
+        if Self::has_leader_with_quorum(views, quorum.of_all) {
             self.leaderless_since = None;
             return;
         }
@@ -86,14 +114,17 @@ impl RecoveryTimes {
     /// Whether a leader has completed its election and more than half of the members, itself
     /// included, are in its term. An old leader that has not noticed the loss of its followers does
     /// not count.
-    fn has_leader_with_quorum(&self, views: impl Iterator<Item = CoreView> + Clone) -> bool {
+    fn has_leader_with_quorum(
+        views: impl Iterator<Item = CoreView> + Clone,
+        quorum: usize,
+    ) -> bool {
         // In the states from `LeaderLogReplication` on, a member has a leader or is the leader.
         let is_in_term = |view: &CoreView, term| {
             view.term == term && view.election >= ElectionState::LeaderLogReplication
         };
         let mut leaders = views.clone().filter(|view| view.is_leading);
         leaders.any(|leader| {
-            views.clone().filter(|view| is_in_term(view, leader.term)).count() >= self.quorum
+            views.clone().filter(|view| is_in_term(view, leader.term)).count() >= quorum
         })
     }
 }
