@@ -17,6 +17,7 @@ from members import BIN, CONSENSUS, IDS, Members, client, run, until
 
 MEMORY_BYTES = 1 << 30
 SNAPSHOTS = 20
+WAIT_SECONDS = 300
 
 
 def limit_memory(members: Members) -> None:
@@ -66,8 +67,16 @@ class Measurement:
         self.members, self.ids, self.count = members, ids, 0
 
     def load(self, count: int) -> dict[str, float]:
+        figures = client("load", self.ids, self.count, self.count + count)
         self.count += count
-        return client("load", self.ids, self.count - count, self.count)
+        return figures
+
+    def serves(self) -> bool:
+        """A replay can take longer than a client waits."""
+        try:
+            return bool(self.load(1))
+        except subprocess.CalledProcessError:
+            return False
 
     def grow(self, total: int) -> None:
         for tenth in range(1, 11):
@@ -78,8 +87,9 @@ class Measurement:
     def snapshot(self) -> None:
         """The command waits only for a quorum, and a backup may ask the third member."""
         leader = self.members.place(self.members.leader())
-        run(BIN / "coracle", "snapshot", leader, "--timeout", 300)
-        until(lambda: len({newest_snapshot(self.members.place(it)) for it in IDS}) == 1, pause=0.3)
+        run(BIN / "coracle", "snapshot", leader, "--timeout", WAIT_SECONDS)
+        places = [self.members.place(it) for it in IDS]
+        until(lambda: len(set(map(newest_snapshot, places))) == 1, WAIT_SECONDS, 0.3)
 
     def back_up(self, step: int) -> None:
         """A backup writes what the snapshot has added, besides the log."""
@@ -124,7 +134,7 @@ class Measurement:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         for member in IDS:
             self.members.start(member)
-        seconds = until(lambda: self.load(1))
+        seconds = until(self.serves, WAIT_SECONDS)
         print(f"with {later} transfers after the snapshot, a restart of all serves in {seconds} s")
 
     def look_up(self) -> None:
