@@ -17,6 +17,7 @@ use crate::snapshot::progress_limit::ProgressLimit;
 pub(super) const RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 /// How long replays may fail at the same position.
 pub(super) const FAILURE_TIMEOUT: Nanos = Nanos::from_secs(60);
+const STOP_POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
 pub(crate) struct Playback {
     recording_id: i64,
@@ -45,7 +46,7 @@ enum Step {
 }
 
 impl Playback {
-    /// Reads a whole recording, which must have stopped.
+    /// Reads a whole recording, once it has stopped.
     pub(crate) const fn of_snapshot(recording_id: i64) -> Self {
         Self {
             recording_id,
@@ -111,14 +112,20 @@ impl Playback {
             self.attempt = Some(Box::new(Attempt { archive, step: Step::Begin, limit }));
             return Ok(Work::done(1));
         };
-        let (archive, work) = attempt.archive.poll(now)?;
+        let (archive, mut work) = attempt.archive.poll(now)?;
         let Some(archive) = archive else { return Ok(work) };
         let (id, position) = (self.recording_id, self.position);
         let next = match (&mut attempt.step, self.end) {
             (Step::Begin, None) => Some(Step::FindEnd(archive.stop_position(id))),
             (Step::FindEnd(request), _) => match archive.take(*request).transpose()? {
                 None => None,
-                Some(None) => return Err(format!("recording {id} has not stopped yet").into()),
+                // A copy counts as complete before its last sync, with which it stops.
+                Some(None) => {
+                    *request = archive.stop_position(id);
+                    self.retry_at = now.mono + STOP_POLL_INTERVAL;
+                    work = work.due(self.retry_at);
+                    None
+                }
                 Some(end) => {
                     self.end = end;
                     Some(Step::Begin)

@@ -153,7 +153,19 @@ impl Copier {
             .and_then(|()| current.poll(archive, handle, now.mono))
             .err()?;
         let cause = current.last_error.take().unwrap_or(error);
-        let text = format!("cannot copy the snapshot of member {}: {cause}", current.member.0);
+        self.fail(&cause, archive, now)
+    }
+
+    /// Discards the present copy, and lets the next one wait and try another member. Returns a
+    /// message as [`Copier::poll`] does.
+    pub(super) fn fail(
+        &mut self,
+        cause: &str,
+        archive: &mut ArchiveClient,
+        now: Now,
+    ) -> Option<String> {
+        let member = self.current.as_ref()?.member;
+        let text = format!("cannot copy the snapshot of member {}: {cause}", member.0);
         self.discard(archive, now);
         self.retry_at = now.mono + Nanos(FIRST_PAUSE.0 << self.failures.min(DOUBLINGS_MAX));
         self.failures = self.failures.saturating_add(1);

@@ -434,9 +434,12 @@ impl Retention {
         let source = others.iter().find(|status| status.member == copy.member);
         let newest_at_source = source.and_then(|it| it.newest.as_ref()).map(|(set, _)| set);
         let tables = &member.services.files.tables;
-        let is_lost = copy.entries.iter().any(|it| tables.lost.contains(&it.recording_id));
-        if is_lost || !is_usable(copy.original, newest_at_source) {
+        if !is_usable(copy.original, newest_at_source) {
             self.copier.discard(archive, now);
+            return Ok(());
+        } else if copy.entries.iter().any(|it| tables.lost.contains(&it.recording_id)) {
+            let cause = "the copy is unreadable, or no member gives the files of its tables";
+            member.errors.report_all(self.copier.fail(cause, archive, now).map(Event::NotCopied));
             return Ok(());
         } else if !copy.entries.iter().all(|it| tables.has_files(it))
             && !is_bug_injected("copy-without-tables")

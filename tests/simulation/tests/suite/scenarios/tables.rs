@@ -2,6 +2,7 @@
 
 use coracle_simulation::cluster::Failure;
 use coracle_simulation::cluster::fixture::Fixture;
+use runtime::Nanos;
 use wire::counters::table::service::{COPIED_FILES, LACKING_FILES};
 
 use super::TestResult;
@@ -44,6 +45,22 @@ fn members_write_the_files_of_a_followers_snapshot_themselves_and_delete_old_one
         assert_eq!(stored.len(), named.len());
     }
     Ok(())
+}
+
+/// The archive reports a copy as complete before the last sync, with which its recording stops.
+#[test]
+fn a_member_with_slow_syncs_keeps_its_copy_of_a_snapshot() -> TestResult {
+    let mut fixture = cluster(7, 3, BY_FOLLOWER)?;
+    let leader = fixture.leader()?;
+    let host = fixture.host(leader);
+    fixture.world().slow_syncs(host, Nanos::from_millis(150));
+    for _ in 0..3 {
+        let earlier = fixture.table_files(leader);
+        assert!(fixture.wait(15_000, |it| it.table_files(leader) != earlier)?);
+    }
+    assert_eq!(fixture.current_leader(), Some(leader));
+    assert!(!fixture.errors(leader).contains("cannot copy"), "{}", fixture.errors(leader));
+    fixture.finish().map(drop)
 }
 
 #[test]
