@@ -9,7 +9,7 @@ use wire::counters::{CounterTypeId, SystemCounter};
 
 use super::node::{CoreView, DRIVER_DIRECTORY};
 use super::simulation::SimulationRun;
-use crate::counters;
+use crate::{counters, lock};
 
 /// The driver of a member may gain this many log buffers, and this many counters of each type.
 /// More growth counts as a leak. A change of role can cause some growth: a follower that caught up
@@ -127,7 +127,9 @@ impl SimulationRun {
     pub(super) fn find_member_leak(&self) -> Option<String> {
         let baseline = self.member_baseline.as_ref()?;
         // A typed service takes snapshots by default, once the time of the log has passed an hour.
-        let has_retention = self.plan.snapshots != SnapshotConfig::default() || self.plan.has_shop;
+        // A service that reports rules counts as typed.
+        let is_typed = self.plan.has_shop || !lock(&self.oracle).programs.is_empty();
+        let has_retention = self.plan.snapshots != SnapshotConfig::default() || is_typed;
         let allowance = if has_retention { RETENTION_GROWTH } else { 0 }
             + if self.plan.has_queries || self.plan.has_feed { QUERY_GROWTH } else { 0 }
             + if self.plan.has_shop { QUERY_GROWTH } else { 0 };

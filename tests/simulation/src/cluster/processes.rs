@@ -445,7 +445,14 @@ impl SimulationRun {
         if state.fault_since_start != Some(FaultKind::FailedSync) || failed < FAILED_SYNCS_MAX {
             return Ok(());
         }
-        let elections = self.checker.views()[member].counters.elections;
+        let view = self.checker.views()[member];
+        // The shop does not start until the folder of its tables is synced. Its member acknowledges
+        // nothing meanwhile, so only later failures count.
+        if self.plan.has_shop && !view.is_recovered {
+            state.failed_operations_before += failed;
+            return Ok(());
+        }
+        let elections = view.counters.elections;
         let at = *state.sync_failed_at.get_or_insert(now);
         // A member survives failed syncs in two cases. If they concern data that the member copies
         // in an election or for a repair, it copies the data again. If they concern a snapshot, it
