@@ -6,7 +6,7 @@ use wire::control::CorrelationId;
 use wire::counters::CounterId;
 use wire::position::{Position, SessionId, StreamId, TermId};
 
-use crate::elastic::{batch_extent, message_extent, parts_extent};
+use crate::elastic::{Room, batch_extent, message_extent, parts_extent};
 use crate::error::OfferError;
 use crate::handle::ChannelStatus;
 use crate::pending::Pending;
@@ -49,6 +49,15 @@ impl ExclusivePublication {
         let (limit, _room) = self.setup.begin_offer(|log| message_extent(log, message.len()))?;
         let appended = self.appender.append_one(limit, message, |_, _| 0);
         appended.map_err(|error| self.setup.offer_error(error))
+    }
+
+    /// Reserves memory for the next `length` bytes of the stream, if its log is elastic. Returns
+    /// false if there is none.
+    #[doc(hidden)]
+    pub fn reserve(&mut self, length: usize) -> bool {
+        let Some(pages) = &self.setup.elastic else { return true };
+        !self.is_closed()
+            && Room::reserve(pages, &self.setup.log, self.position_limit(), length).is_ok()
     }
 
     /// Publishes many short messages in less time than single offers take. Publishes them in order,

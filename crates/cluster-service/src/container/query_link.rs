@@ -38,6 +38,10 @@ const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Maximum length in bytes of the reason for a refusal; the rest is cut off.
 const REASON_LENGTH_MAX: usize = 1_024;
 
+/// Room for the notices that a call begins and has returned, also around the end of a term. If the
+/// second found no memory, the query would count as running, and clients would blame it.
+const NOTICES_LENGTH: usize = 512;
+
 /// While this many bytes of answers wait for a fingerprint, no further query is read.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
@@ -63,6 +67,8 @@ struct Desk {
     answer: Vec<u8>,
     /// An encoded answer that is not sent yet; otherwise empty.
     unsent: Vec<u8>,
+    /// While the module takes the last call for running.
+    end_notice: Option<QueryBegun>,
     /// Encoded answers that wait for a fingerprint, each with the last event that it has seen.
     /// Under load the state is never confirmed at the moment of a query, so the query itself cannot
     /// wait.
@@ -111,6 +117,7 @@ impl QueryLink {
                 load: QueryLoad::default(),
                 answer: Vec::new(),
                 unsent: Vec::new(),
+                end_notice: None,
                 held: VecDeque::new(),
                 held_bytes: 0,
             },
@@ -196,7 +203,7 @@ impl QueryLink {
                     }
                 };
                 desk.queue_answer(host, &request, status, sent.is_some());
-                match spent < TURN && flush(answers, &mut desk.unsent) {
+                match spent < TURN && desk.send_answer(answers) {
                     true => Action::Continue,
                     false => Action::Break,
                 }
@@ -210,10 +217,21 @@ impl QueryLink {
 }
 
 impl Desk {
+    /// If the answer finds no room, at least tells the module that the call has returned.
+    #[inline]
+    fn send_answer(&mut self, answers: &mut ExclusivePublication) -> bool {
+        let is_sent = flush(answers, &mut self.unsent);
+        if let Some(notice) = self.end_notice.take().filter(|_| !is_sent) {
+            encode_into(&notice, &mut self.answer);
+            self.end_notice = (!flush(answers, &mut self.answer)).then_some(notice);
+        }
+        is_sent
+    }
+
     /// Sends the answers that may leave. Returns false if one has found no room.
     #[inline]
     fn release(&mut self, answers: &mut ExclusivePublication, host: &Host) -> bool {
-        while flush(answers, &mut self.unsent)
+        while self.send_answer(answers)
             && self.held.front().is_some_and(|it| host.gate.releases(it.0))
             && let Some((_, released)) = self.held.pop_front()
         {
@@ -238,7 +256,8 @@ impl Desk {
                 return Some((AnswerStatus::Unavailable, Nanos(0)));
             }
             encode_into(&begun(host, request, now.0), &mut self.answer);
-            flush(answers, &mut self.answer).then_some(())?;
+            (answers.reserve(NOTICES_LENGTH) && flush(answers, &mut self.answer)).then_some(())?;
+            self.end_notice = Some(begun(host, request, 0));
         }
         let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;
         let began = self.workers.stopwatch();
