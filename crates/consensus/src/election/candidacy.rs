@@ -237,7 +237,14 @@ impl Context {
     /// The membership that this member would propose in `term`: the members of its configuration,
     /// with the directories that it knows.
     pub(crate) fn membership_in(&self, term: LeadershipTermId) -> Membership {
-        let constraints = self.constraints();
+        let mut constraints = self.constraints();
+        // A leader that admits a member before its first entry ends its own proposal. If it forgot
+        // the directories in there, two new members could displace each other in turn.
+        let led = self.electorate.known.proposed.iter().find(|it| {
+            (it.by, it.since) == (Some(self.id()), self.log.terms.last())
+                && constraints.iter().all(|other| other.since < it.since)
+        });
+        constraints.extend(led);
         let incarnation = |member: &Member| {
             if member.id == self.id() {
                 return self.electorate.incarnation;
