@@ -3,7 +3,7 @@
 
 use archive_client::Request;
 use consensus::repair::Hole;
-use consensus::{ElectionState, MemberId};
+use consensus::{ElectionState, MemberId, PeerMessage};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::repair::{CoveredHole, Piece, PieceRequest};
 use wire::message::Message as _;
@@ -42,6 +42,8 @@ pub(crate) struct RepairFeature {
     next_covered_hole: Nanos,
     /// Since when a snapshot that the services load is known to be damaged.
     load_damaged_at: Option<Nanos>,
+    /// The core knows no leader before the services have started, but heartbeats arrive.
+    last_heartbeat: Option<Nanos>,
 }
 
 impl Feature for RepairFeature {
@@ -51,6 +53,12 @@ impl Feature for RepairFeature {
         Route::of::<CoveredHole>("member_id").within_history(),
     ];
     const COUNTERS: Rows = COUNTERS;
+
+    fn on_core_message(&mut self, message: &PeerMessage, now: Now) {
+        if matches!(message, PeerMessage::CommitPosition(_)) {
+            self.last_heartbeat = Some(now.mono);
+        }
+    }
 
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
         match CoveredHole::decode(bytes).map(|hole| Position(hole.end_position)) {
@@ -65,7 +73,7 @@ impl Feature for RepairFeature {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         let is_electing = member.core.status().election_state() != ElectionState::Closed;
         let work = self.repair.step(&mut parts(member), is_electing, now);
-        self.note_lost_files(member);
+        self.note_lost_files(member, now);
         let lost = member.services.files.tables.lost.iter().copied();
         member.persister.set_damaged(self.repair.damaged().chain(lost));
         if self.settle_log_end(member, now) {
@@ -89,6 +97,7 @@ impl RepairFeature {
             covered: (Position(0), Nanos(i64::MIN)),
             next_covered_hole: Nanos(i64::MIN),
             load_damaged_at: None,
+            last_heartbeat: None,
         }
     }
 
@@ -135,8 +144,8 @@ impl RepairFeature {
 
     /// A member gives up the snapshot that it loads only if it can get by without. While it waits
     /// it serves its own files, and a member that is down may come back with the missing ones.
-    fn note_lost_files(&mut self, member: &Member) {
-        let Member { services, facts, persister, log, core, .. } = member;
+    fn note_lost_files(&mut self, member: &Member, now: Now) {
+        let Member { services, facts, persister, log, settings, .. } = member;
         let lost = &services.files.tables.lost;
         let is_new = |id: &&_| facts.loading.contains(id) && !self.repair.given_up.contains(id);
         let recording_log = persister.recording_log();
@@ -149,7 +158,10 @@ impl RepairFeature {
         // An operator can begin a log with a snapshot at position 0.
         let whole_log = Some(Position(0)).filter(|it| *it < entry.position);
         let mut starts = others.iter().map(|it| it.position).chain(whole_log);
-        if starts.any(|it| it >= log.start_position()) || core.status().leader().is_some() {
+        let timeout = settings.consensus.timeouts.leader_heartbeat_timeout;
+        let hears_leader = self.last_heartbeat.is_some_and(|at| now.mono < at + timeout);
+        let can_join = hears_leader && member.config.member.joins_from_snapshot;
+        if starts.any(|it| it >= log.start_position()) || can_join {
             self.repair.given_up.push(entry.recording_id);
         }
     }

@@ -110,6 +110,25 @@ fn a_member_waits_for_the_only_one_that_has_a_file() -> TestResult {
     fixture.finish().map(drop)
 }
 
+/// So it is with a member that joins more slowly than the others replace their snapshots.
+#[test]
+fn a_member_takes_a_newer_snapshot_if_the_others_have_deleted_a_file_that_it_lacks() -> TestResult {
+    for until_snapshot in [0, 30_000] {
+        let mut fixture = cluster(8, 3, PURGES)?;
+        let member = (fixture.leader()? + 1) % 3;
+        let path = paths(&fixture, member).remove(0);
+        fixture.kill(member);
+        assert!((0..3).all(|it| fixture.remove_file(it, &path)));
+        fixture.start(member);
+        fixture.run(2_000)?;
+        assert!(fixture.counter_on(fixture.host(member), LACKING_FILES.type_id).is_some());
+        fixture.run(until_snapshot)?;
+        fixture.request_snapshot();
+        fixture.finish()?;
+    }
+    Ok(())
+}
+
 #[test]
 fn a_file_that_no_member_has_is_written_again_from_the_log() -> TestResult {
     for members in [1, 3] {
