@@ -30,6 +30,7 @@ class Trial:
         self.count, self.is_over = 0, False
         self.may_load = threading.Event()
         self.faults: Counter[str] = Counter()
+        self.filled: set[subprocess.Popen[bytes]] = set()
 
     def load(self) -> None:
         """A batch is repeated with its keys until all of it is acknowledged."""
@@ -76,11 +77,21 @@ class Trial:
                     os.posix_fallocate(file.fileno(), 0, 1 << 40)
                 time.sleep(0.1)
         filler.unlink()
+        self.filled.add(self.members.processes[member])
         time.sleep(1)
-        # A member whose log cannot be written ends.
-        if self.members.processes[member].poll() is not None:
-            self.members.start(member)
+        self.restart_ended()
         self.faults["full disk"] += 1
+
+    def restart_ended(self) -> None:
+        """A member whose disk was full may end, also some time later. No other member may."""
+        for member, process in self.members.processes.items():
+            if process.poll() is not None:
+                assert process in self.filled, f"member {member} has ended by itself"
+                self.members.start(member)
+
+    def are_ready(self) -> bool:
+        self.restart_ended()
+        return all(map(self.members.is_ready, IDS))
 
     def flip_bit(self, member: int) -> None:
         # A compaction may delete the file first.
@@ -96,7 +107,7 @@ class Trial:
         for number in range(1, 1 + crashes):
             # Under full load, a member that is behind would hardly gain on the others.
             self.may_load.clear()
-            until(lambda: all(map(self.members.is_ready, IDS)))
+            until(self.are_ready)
             self.may_load.set()
             order = self.random.sample(IDS, 3)
             if number % 5 == 0:
@@ -134,7 +145,10 @@ def main() -> None:
             try:
                 trial.inject(crashes)
                 trial.may_load.clear()
-                trial.members.await_all()
+                until(trial.are_ready, 900)
+            except Exception:
+                trial.members.print_states()
+                raise
             finally:
                 trial.is_over = True
                 load.result()

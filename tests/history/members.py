@@ -80,6 +80,13 @@ class Members:
         self.await_all()
         return next(it for it in IDS if succeeds("cluster", "is-leader", self.place(it)))
 
+    def print_states(self) -> None:
+        """The files of a failed run may be gone before anyone reads them."""
+        for member, process in self.processes.items():
+            lines = (self.root / f"{member}.log").read_text().splitlines()[-40:]
+            print(f"member {member}, exit code {process.poll()}:", *lines, sep="\n", flush=True)
+            subprocess.run([BIN / "coracle", "describe", self.place(member)], check=False)
+
     def close(self) -> None:
         for process in self.processes.values():
             process.terminate()
