@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one program.
 
 mod ledger;
+mod manual;
 mod market;
 mod payments;
 mod queue;

@@ -41,7 +41,7 @@ fn start(command: &mut Command, port: u16) -> Node {
 }
 
 /// The first of five consecutive free ports, from `start` on.
-fn free_ports(start: u16) -> u16 {
+pub(crate) fn free_ports(start: u16) -> u16 {
     let is_free = |port| std::net::UdpSocket::bind(("127.0.0.1", port)).is_ok();
     (start..32_000).step_by(10).find(|base| (0..5).all(|next| is_free(base + next))).unwrap()
 }
@@ -91,29 +91,6 @@ fn the_service_of_the_readme_answers_its_client_and_survives_a_restart() {
     node.child.kill().and_then(|()| node.child.wait()).unwrap();
     node.child = Command::new(program).arg(node.directory.join("node.toml")).spawn().unwrap();
     assert_eq!(lines(&visit().unwrap()), ["hello, world: visit 2"]);
-}
-
-#[test]
-fn the_code_in_the_readme_and_on_the_start_page_is_that_of_the_examples() {
-    assert_shows_examples(include_str!("../../../README.md"));
-    assert_shows_examples(include_str!("../../../docs/start.md"));
-}
-
-fn assert_shows_examples(page: &str) {
-    let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
-    let sources = [
-        concat!(include_str!("../../src/hello.rs"), include_str!("../../src/bin/hello.rs")),
-        include_str!("../../src/bin/hello_client.rs"),
-    ];
-    let blocks = page.split("```rust").skip(1);
-    let blocks: Vec<_> = blocks.map(|block| block.split("```").next().unwrap()).collect();
-    assert_eq!(blocks.len(), sources.len());
-    for (block, source) in blocks.into_iter().zip(sources.map(without_spaces)) {
-        let mut rest = source.as_str();
-        for line in block.lines().map(without_spaces) {
-            rest = rest.split_once(&line).unwrap_or_else(|| panic!("not in the example: {line}")).1;
-        }
-    }
 }
 
 #[test]
