@@ -3,11 +3,13 @@
 //! `cargo xtask tidy` lists violations of STYLE.md and ARCHITECTURE.md.
 //! `cargo xtask check NAME` runs one of the long checks, which `cargo xtask check --help` lists.
 //! `cargo xtask dist` builds a static program, a Debian package, the library for C and the crates.
+//! `cargo xtask book` builds the manual as a book.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A program for a terminal.
 
 mod api;
+mod book;
 mod bugs;
 mod check;
 mod clients;
@@ -18,6 +20,8 @@ mod programs;
 mod tidy;
 
 use clap::{Parser, Subcommand};
+use std::fmt::Display;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Development tasks of the project.
@@ -44,6 +48,8 @@ enum Task {
         #[arg(long, default_value = "unknown")]
         maintainer: String,
     },
+    /// Build the manual as a book with search, in target/book. Needs mdBook.
+    Book,
 }
 
 fn main() -> ExitCode {
@@ -51,16 +57,21 @@ fn main() -> ExitCode {
     match Arguments::parse_from(&words).task {
         Task::Tidy => report(tidy::check(&tidy::root())),
         Task::Check { check } => check::run(&check, &check::command_line(&words)),
-        Task::Dist { maintainer } => match dist::run(&tidy::root(), &maintainer) {
-            Ok(files) => {
-                files.iter().for_each(|file| println!("{}", file.display()));
-                ExitCode::SUCCESS
-            }
-            Err(cause) => {
-                println!("{cause}");
-                ExitCode::FAILURE
-            }
-        },
+        Task::Dist { maintainer } => report_files(dist::run(&tidy::root(), &maintainer)),
+        Task::Book => report_files(book::run(&tidy::root()).map(|page| vec![page])),
+    }
+}
+
+fn report_files(result: Result<Vec<PathBuf>, impl Display>) -> ExitCode {
+    match result {
+        Ok(files) => {
+            files.iter().for_each(|file| println!("{}", file.display()));
+            ExitCode::SUCCESS
+        }
+        Err(cause) => {
+            println!("{cause}");
+            ExitCode::FAILURE
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! `tidy`: checks rules of STYLE.md and ARCHITECTURE.md, and lists all violations.
 
-mod documents;
+pub(crate) mod documents;
 mod folders;
 mod guarantees;
 mod imports;

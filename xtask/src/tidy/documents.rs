@@ -96,7 +96,7 @@ fn absolute(from: &str, target: &str) -> String {
 }
 
 /// Targets of links to files of the tree.
-fn links(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn links(text: &str) -> impl Iterator<Item = &str> {
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
     targets
         .filter(|target| !target.contains(':') && !target.starts_with('#'))
@@ -121,7 +121,7 @@ fn is_linked(paths: &BTreeSet<&str>, from: &str, target: &str) -> bool {
 }
 
 /// The path from the root to the target of a relative link.
-fn resolve(from: &str, target: &str) -> String {
+pub(crate) fn resolve(from: &str, target: &str) -> String {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
     for part in target.split('/') {
