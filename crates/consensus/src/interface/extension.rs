@@ -60,6 +60,9 @@ pub enum Extension<'a> {
     TransferAck(TransferAck),
     /// All services of this member have applied the log up to here.
     ServicePosition(Position),
+    /// The leader's log ends here, with padding. An entry that does not fit into a term buffer
+    /// leaves that behind, although it is not appended.
+    Padded(Position),
     /// How far services and driver are. A stalled leader may begin an election upon this.
     Observation(&'a Observation),
     /// The report of another member about its progress.
@@ -107,6 +110,7 @@ impl Consensus {
             Extension::Transfer(message) => self.on_transfer_message(&message, now),
             Extension::TransferAck(ack) => self.on_transfer_ack(&ack),
             Extension::ServicePosition(position) => self.set_service_position(position),
+            Extension::Padded(end) => self.on_padded(end),
             Extension::Observation(observation) => self.observe_progress(observation, now),
             Extension::Progress(report) => self.on_progress_report(&report, now),
             Extension::Read(message) => self.on_read_message(&message, now.mono),

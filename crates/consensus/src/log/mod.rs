@@ -137,6 +137,13 @@ impl Consensus {
         }
     }
 
+    /// Padding has no time stamp, so it leaves the log's time as it is.
+    pub(crate) fn on_padded(&mut self, end: Position) {
+        if self.leads() && end > self.ctx.log.published {
+            self.ctx.log.on_append(end, self.ctx.log.time);
+        }
+    }
+
     fn may_read(&self, position: Position) -> bool {
         self.ctx.log.position < position && position <= self.log_limit()
     }

@@ -64,6 +64,7 @@ impl Feature for Transfer {
     #[inline]
     fn before_tick(&mut self, member: &mut Member, _: bool, now: Now) -> Work {
         report_service_position(member, now);
+        report_padding(member, now);
         Work::NONE
     }
 
@@ -79,6 +80,17 @@ impl Feature for Transfer {
             clients.egress.send_notice(session, notice, settings)
         });
         Work::done(messages + notices).due(core.status().transfer_due())
+    }
+}
+
+/// The core learns of padding with the next entry. A leader that drains its log appends none, and
+/// would hand over with a longer log than it has committed.
+#[inline]
+fn report_padding(member: &mut Member, now: Now) {
+    if member.core.status().is_transferring()
+        && let Some(publisher) = member.log.publisher()
+    {
+        member.core.handle_extension(now, Extension::Padded(publisher.publication().position()));
     }
 }
 
