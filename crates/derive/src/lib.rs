@@ -5,11 +5,13 @@
 
 mod disk_key;
 mod reader;
+mod schema;
 mod shape;
 mod walks;
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::{quote, quote_spanned};
+use syn::ext::IdentExt as _;
 use syn::spanned::Spanned as _;
 use syn::{Data, DeriveInput, Error, ExprPath, Field, LitStr, Result, parse_quote};
 
@@ -81,6 +83,12 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
         impl #parameters ::coracle::typed::State for #name #arguments #bounds {
             const FIELDS: &'static [::coracle::typed::Field<Self>] = &[#(#stored),*];
             fn rebuild_fields(&mut self) { #(#rebuilt)* }
+            fn json_schema_of_events(
+                types: &mut ::coracle::typed::derived::Types,
+            ) -> ::core::option::Option<::coracle::typed::derived::Schema> {
+                use ::coracle::typed::derived::Fallback as _;
+                <::coracle::typed::derived::Any<Self>>::event_schema(types)
+            }
         }
     })
 }
@@ -126,15 +134,16 @@ fn data(mut input: DeriveInput) -> Result<TokenStream> {
 fn functions(input: &DeriveInput) -> TokenStream {
     let shape = shape::Shape::of(input);
     let reader = reader::function(&shape);
+    let schema = schema::function(&input.ident.unraw().to_string(), &shape);
     // The fields of a packed struct cannot be borrowed.
     let representations = input.attrs.iter().filter(|it| it.path().is_ident("repr"));
     let mut lists = representations.flat_map(|it| it.meta.require_list());
     if lists.any(|it| it.tokens.to_string().contains("packed")) {
-        return quote!(#reader);
+        return quote!(#reader #schema);
     }
     let (comparison, variants) = (walks::comparison(&shape), walks::untagged_variants(&shape));
     let (plainness, copy) = (walks::plainness(&shape), walks::copy(&shape));
-    quote!(#reader #comparison #variants #plainness #copy)
+    quote!(#reader #schema #comparison #variants #plainness #copy)
 }
 
 fn check_data(Field { ty, .. }: &Field) -> TokenStream {

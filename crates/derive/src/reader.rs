@@ -29,11 +29,7 @@ pub(crate) fn function(shape: &Shape<'_>) -> Option<TokenStream> {
 }
 
 fn variants(shape: &Shape<'_>) -> TokenStream {
-    let tagging = match (shape.attributes.text("tag"), shape.attributes.text("content")) {
-        (Some(tag), Some(content)) => quote!(Adjacent(#tag, #content)),
-        (Some(tag), None) => quote!(Internal(#tag)),
-        (None, _) => quote!(External),
-    };
+    let tagging = shape.tagging();
     let is_read =
         |it: &&Variant<'_>| !it.attributes.has("skip") && !it.attributes.has("skip_deserializing");
     let variants = shape.variants.iter().filter(is_read).map(|variant| {

@@ -77,6 +77,15 @@ impl<'a> Shape<'a> {
         Self { attributes, is_enum: matches!(input.data, Data::Enum(_)), is_opaque, variants }
     }
 
+    /// A variant of `Tagging`.
+    pub(crate) fn tagging(&self) -> TokenStream {
+        match (self.attributes.text("tag"), self.attributes.text("content")) {
+            (Some(tag), Some(content)) => quote!(Adjacent(#tag, #content)),
+            (Some(tag), None) => quote!(Internal(#tag)),
+            (None, _) => quote!(External),
+        }
+    }
+
     /// Whether serde's `Deserialize` has no visitor of its own, by which it could be recognised.
     /// A type with these attributes is taken to derive it.
     pub(crate) fn is_surely_derived(&self) -> bool {

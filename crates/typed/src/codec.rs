@@ -14,6 +14,17 @@ const COMPACT: u8 = 2;
 /// Deeper input could overflow the stack of every member. JSON has the same limit.
 const DEPTH_MAX: usize = 128;
 
+/// Precede a command or a query in the query that asks why it is [invalid](Refusal::Invalid).
+#[doc(hidden)]
+pub const EXPLAIN_COMMAND: &[u8] = b"\x04explain command\n";
+#[doc(hidden)]
+pub const EXPLAIN_QUERY: &[u8] = b"\x04explain query\n";
+/// The query for the JSON Schemas of commands, queries, answers and events.
+#[doc(hidden)]
+pub const DESCRIBE_TYPES: &[u8] = b"\x04types";
+/// An explanation may quote its input, so it keeps only this many characters at each end.
+const EXPLANATION_END_LENGTH: usize = 400;
+
 /// An encoding. Every service accepts all, and answers in that of the request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -123,7 +134,7 @@ pub(crate) fn decode_request<T: DeserializeOwned>(
     is_exact: bool,
 ) -> Result<T, String> {
     let [BINARY | COMPACT, body @ ..] = message else {
-        let text = message.strip_prefix(b"\xef\xbb\xbf").unwrap_or(message);
+        let text = without_byte_order_mark(message);
         if is_exact && let Some(value) = json::parse_if_rounded(text) {
             return Ok(value);
         }
@@ -137,6 +148,32 @@ pub(crate) fn decode_request<T: DeserializeOwned>(
             .map_err(|it| it.to_string())?;
     }
     rmp_serde::from_slice(body).map_err(|error| error.to_string())
+}
+
+fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
+}
+
+/// Why a message cannot be decoded: for JSON the field, what was expected there, and the position.
+/// `None` if it can. The text is for people, and must not become state.
+pub(crate) fn explain<T: DeserializeOwned>(message: &[u8], is_exact: bool) -> Option<String> {
+    let mut text = decode_request::<T>(message, is_exact).err()?;
+    let mut reader = serde_json::Deserializer::from_slice(without_byte_order_mark(message));
+    if Codec::of(message) == Codec::Json
+        && let Err(error) = serde_path_to_error::deserialize::<_, T>(&mut reader)
+    {
+        text = error.to_string();
+    }
+    Some(shorten(text, EXPLANATION_END_LENGTH))
+}
+
+/// Cuts the middle, because the field comes first, and what was expected comes last.
+fn shorten(mut text: String, length: usize) -> String {
+    let mut starts = text.char_indices().map(|it| it.0);
+    if let (Some(from), Some(to)) = (starts.nth(length), starts.nth_back(length)) {
+        text.replace_range(from..to, "...");
+    }
+    text
 }
 
 /// Encodes a command or a query.
@@ -194,9 +231,26 @@ mod tests {
     }
 
     #[test]
+    fn an_explanation_names_the_field_what_was_expected_and_the_position() {
+        let why = |text: &str| explain::<Filter>(text.as_bytes(), true);
+        assert_eq!(why("\u{feff}{\"Range\":{}}"), None);
+        let expected =
+            "Not.Range.high: invalid type: floating point `1.0`, expected u8 at line 2 column 13";
+        assert_eq!(why("{\"Not\":{\"Range\":\n  {\"high\":1.0}}}").unwrap(), expected);
+        assert!(why(r#"{"Rnage":{}}"#).unwrap().contains("expected `Not` or `Range`"));
+        assert!(why(r#"{"Range":{}} x"#).unwrap().starts_with("trailing characters"));
+        let long = why(&format!(r#"{{"Range":{{"low":"{}"}}}}"#, "\u{e9}".repeat(9_000))).unwrap();
+        assert!(
+            long.starts_with("Range.low: ") && long.contains("expected u8") && long.len() < 2_000
+        );
+    }
+
+    #[test]
     fn deep_input_does_not_overflow_the_stack() {
         for (start, level) in [(BINARY, &b"\x81\xa3Not"[..]), (b' ', b"{\"Not\":")] {
-            assert!(decode::<Filter>(&[&[start][..], &level.repeat(300_000)].concat()).is_err());
+            let message = [&[start][..], &level.repeat(300_000)].concat();
+            assert!(decode::<Filter>(&message).is_err());
+            assert!(explain::<Filter>(&message, true).is_some());
         }
     }
 }

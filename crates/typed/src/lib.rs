@@ -36,7 +36,7 @@ pub use testing::TestService;
 pub use versions::Previous;
 #[doc(hidden)]
 pub use {
-    codec::{decode, encode_request},
+    codec::{DESCRIBE_TYPES, EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, encode_request},
     state::disk::{AnyDiskTable, DiskIndex, Scrutiny},
     state::indexed::{Entries, Has, Upkeep},
     state::table::AnyTable,

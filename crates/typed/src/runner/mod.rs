@@ -141,6 +141,10 @@ impl<S: Service> ClusteredService for Typed<S> {
         } else if query.message() == KEY_WAIT {
             let wait = self.runner.answers.key_wait(query.principal());
             answer.extend(wait.as_millis().to_string().bytes());
+        } else if query.message() == crate::DESCRIBE_TYPES {
+            answer.extend(service.types(self.runner.options.event_codec).bytes());
+        } else if let Some(text) = service.explanation(query.message(), head.is_activated()) {
+            answer.extend(text.bytes());
         } else if let Err(it) = service.on_query(query, head.is_activated(), answer) {
             answer.truncate(start);
             answer.extend(it.bytes());

@@ -4,11 +4,13 @@ use std::any::Any;
 
 use cluster_service::disk::Visit;
 use cluster_service::{Query, StateHasher};
+use serde_json::json;
 
-use crate::codec::{decode, decode_request, text};
+use crate::codec::{EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, decode_request, explain, text};
 use crate::context::Scope;
 use crate::state::Saved;
-use crate::{Codec, Context, Options, QueryContext, Refusal, Service, Stored};
+use crate::state::derived::Types;
+use crate::{Codec, Context, Data as _, Options, QueryContext, Refusal, Service, Stored};
 
 type Outcome = Result<(), Refusal>;
 
@@ -16,6 +18,10 @@ pub(crate) trait Rules: Any + Send {
     fn options(&self, defaults: Options) -> Options;
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
     fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome;
+    /// The answer to a query that asks why a request is invalid; `None` for any other query.
+    fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String>;
+    /// The answer to [`DESCRIBE_TYPES`](crate::DESCRIBE_TYPES).
+    fn types(&self, event_codec: Codec) -> String;
     fn admits(&self, principal: &str, recipient: i64) -> bool;
     fn shows_feed(&self, principal: &str) -> bool;
     /// The earliest deadline, and the index of its field.
@@ -55,6 +61,26 @@ impl<S: Service> Rules for S {
         let decoded = decode_request(query.message(), is_exact).map_err(|_| Refusal::Invalid)?;
         let result = self.query(&QueryContext(query.principal()), decoded);
         Codec::of(query.message()).encode(&result, answer).map_err(|_| Refusal::Unencodable)
+    }
+
+    fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String> {
+        let text = match query.strip_prefix(EXPLAIN_COMMAND) {
+            Some(command) => explain::<S::Command>(command, is_exact),
+            None => explain::<S::Query>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
+        };
+        Some(text.unwrap_or_default())
+    }
+
+    fn types(&self, event_codec: Codec) -> String {
+        let types = &mut Types::default();
+        let all = json!({
+            "command": S::Command::json_schema_of_type(types),
+            "query": S::Query::json_schema_of_type(types),
+            "answer": S::Answer::json_schema_of_type(types),
+            "event": (event_codec == Codec::Json).then(|| S::json_schema_of_events(types)),
+            "schemas": types.schemas,
+        });
+        all.to_string()
     }
 
     fn admits(&self, principal: &str, recipient: i64) -> bool {

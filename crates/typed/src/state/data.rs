@@ -13,6 +13,7 @@ use super::derived::{
     Fault, Input, Key, Place, Read, Tagging, Variant, Variants, copy_by_encoding,
 };
 use super::hash::{LEVELS_MAX, try_hash_of};
+use super::schema::{self, Schema, Types};
 
 /// A serde type that has nothing in it whose order depends on chance. Derive it.
 #[diagnostic::on_unimplemented(
@@ -31,6 +32,11 @@ pub trait Data: Serialize + DeserializeOwned + Send + 'static {
     #[doc(hidden)]
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         input.parse()
+    }
+
+    #[doc(hidden)]
+    fn json_schema_of_type(_: &mut Types) -> Schema {
+        schema::leaf(TypeId::of::<Self>())
     }
 
     /// What undoes a change. `None` if the value cannot be copied exactly.
@@ -148,10 +154,14 @@ macro_rules! may_have_untagged_variants {
 
 /// Containers of any number of `T`.
 macro_rules! lists {
-    ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, $copy:ident,
+    ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, $length:expr, $copy:ident,
        |$input:ident| $read:expr;)*) => {$(
         impl<$($generics)*> Data for $type $(where $($bounds)*)? {
             may_have_untagged_variants!(T);
+
+            fn json_schema_of_type(types: &mut Types) -> Schema {
+                schema::list(T::json_schema_of_type(types), $length)
+            }
 
             #[inline]
             fn copy_of_value(this: &Self) -> Option<Self> {
@@ -182,12 +192,12 @@ macro_rules! lists {
 }
 
 lists! {
-    [T: Data] Box<[T]>, copy_list, |input| input.list::<T, _>();
-    [T: Data] Vec<T>, copy_list, |input| input.list::<T, _>();
-    [T: Data] VecDeque<T>, copy_list, |input| input.list::<T, _>();
-    [T: Data + Ord] BTreeSet<T>, copy_list, |input| input.list::<T, _>();
-    [T: Data, const N: usize] [T; N] where [Self: Serialize + DeserializeOwned], copy_array,
-    |input| {
+    [T: Data] Box<[T]>, None, copy_list, |input| input.list::<T, _>();
+    [T: Data] Vec<T>, None, copy_list, |input| input.list::<T, _>();
+    [T: Data] VecDeque<T>, None, copy_list, |input| input.list::<T, _>();
+    [T: Data + Ord] BTreeSet<T>, None, copy_list, |input| input.list::<T, _>();
+    [T: Data, const N: usize] [T; N] where [Self: Serialize + DeserializeOwned], Some(N),
+    copy_array, |input| {
         let items = input.list::<T, Vec<T>>()?;
         items.try_into().map_err(|_| Fault::new(format!("expected {N} items")))
     };
@@ -213,10 +223,14 @@ fn copy_array<'a, T: Data, const N: usize>(
 
 /// Containers with fixed fields.
 macro_rules! products {
-    ($([$($item:ident)*] $type:ty, [$($member:tt $of:ident)*], $of_tuple:expr,
+    ($([$($item:ident)*] $type:ty, [$($member:tt $of:ident)*], $of_tuple:expr, $schema:expr,
        |$input:ident| $read:expr;)*) => {$(
         impl<$($item: Data),*> Data for $type {
             may_have_untagged_variants!($($item)*);
+
+            fn json_schema_of_type(types: &mut Types) -> Schema {
+                $schema([$($of::json_schema_of_type(types)),*])
+            }
 
             #[inline]
             fn copy_of_value(this: &Self) -> Option<Self> {
@@ -246,7 +260,8 @@ macro_rules! products {
 
 macro_rules! tuples {
     ($($count:literal [$($index:tt $item:ident)*];)*) => {
-        products!($([$($item)*] ($($item,)*), [$($index $item)*], Self::from, |input| {
+        products!($([$($item)*] ($($item,)*), [$($index $item)*], Self::from,
+            |items| schema::tuple(Vec::from(items)), |input| {
             let mut fields = input.tuple($count)?;
             Ok(($(fields.plain(Key::Next(stringify!($index)))?,)*))
         };)*);
@@ -263,7 +278,8 @@ tuples! {
 }
 
 products! {
-    [T] Range<T>, [start T end T], |(start, end)| start..end, |input| {
+    [T] Range<T>, [start T end T], |(start, end)| start..end,
+    |[start, end]: [Schema; 2]| schema::object([("start", start), ("end", end)]), |input| {
         let mut fields = input.fields(None)?;
         Ok(fields.plain(Key::Named(&["start"]))?..fields.plain(Key::Named(&["end"]))?)
     };
@@ -274,6 +290,10 @@ macro_rules! wrappers {
     ($($type:ty, $new:expr, |$this:ident| $inner:expr;)*) => {$(
         impl<T: Data> Data for $type {
             may_have_untagged_variants!(T);
+
+            fn json_schema_of_type(types: &mut Types) -> Schema {
+                T::json_schema_of_type(types)
+            }
 
             fn read_stored_value(input: Input<'_>) -> Read<Self> {
                 T::read_stored_value(input).map($new)
@@ -310,6 +330,10 @@ wrappers! {
 impl<T: Data> Data for Option<T> {
     may_have_untagged_variants!(T);
 
+    fn json_schema_of_type(types: &mut Types) -> Schema {
+        schema::option(T::json_schema_of_type(types))
+    }
+
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         input.option()
     }
@@ -339,6 +363,10 @@ impl<T: Data> Data for Option<T> {
 
 impl<T: Data, E: Data> Data for Result<T, E> {
     may_have_untagged_variants!(T E);
+
+    fn json_schema_of_type(types: &mut Types) -> Schema {
+        schema::result(T::json_schema_of_type(types), E::json_schema_of_type(types))
+    }
 
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         let variants = [
@@ -382,6 +410,10 @@ impl<T: Data, E: Data> Data for Result<T, E> {
 
 impl<K: Data + Ord, V: Data> Data for BTreeMap<K, V> {
     may_have_untagged_variants!(K V);
+
+    fn json_schema_of_type(types: &mut Types) -> Schema {
+        schema::map(V::json_schema_of_type(types))
+    }
 
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         input.map::<K, V, _>()

@@ -11,7 +11,8 @@ pub use super::hash::Variants;
 use super::hash::try_hash_of;
 pub use super::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant};
 use super::record::{Cursor, encoded};
-use crate::{Codec, Data};
+pub use super::schema::{FieldLayout, Layout, Schema, Style, Types, VariantLayout};
+use crate::{Codec, Data, Events};
 
 /// A level is at most two levels of an encoding, of which consumers read 128.
 const PLAIN_LEVELS_MAX: u8 = 32;
@@ -92,6 +93,13 @@ impl<T: Clone> Any<T> {
     }
 }
 
+#[allow(missing_docs)]
+impl<T: Events> Any<T> {
+    pub fn event_schema(types: &mut Types) -> Option<Schema> {
+        Some(T::Event::json_schema_of_type(types))
+    }
+}
+
 /// Copies a value as a snapshot would; `None` if that changes it.
 pub fn copy_by_encoding<T: Data>(value: &T) -> Option<T> {
     Cursor::new(&encoded(value).ok()?).read_back(value).ok()
@@ -117,6 +125,10 @@ pub trait Fallback<T> {
     }
 
     fn copy(_: &T) -> Option<T> {
+        None
+    }
+
+    fn event_schema(_: &mut Types) -> Option<Schema> {
         None
     }
 }

@@ -10,6 +10,7 @@ mod pack;
 mod packing;
 mod reader;
 mod record;
+mod schema;
 pub(crate) mod table;
 pub(crate) mod timers;
 
@@ -29,6 +30,12 @@ pub trait State: Default + Send + 'static {
 
     #[doc(hidden)]
     fn rebuild_fields(&mut self);
+
+    /// `None` unless the derive sees that the type implements [`Events`](crate::Events).
+    #[doc(hidden)]
+    fn json_schema_of_events(_: &mut derived::Types) -> Option<derived::Schema> {
+        None
+    }
 }
 
 /// A stored field. Only the derive macro makes one.

@@ -4,6 +4,7 @@ mod declarations;
 mod edits;
 mod events;
 mod indexes;
+mod schemas;
 mod shapes;
 mod snapshots;
 mod transactions;
