@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
-use typed::Refusal;
+use typed::{EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal};
 use wire::numbered::envelope::{Envelope, KEY_WAIT, NO_GATEWAY};
 
 use super::access::Caller;
@@ -21,8 +21,10 @@ use crate::connection::PendingAnswer;
 
 /// Each call leases at least this, so that a short answer always has room.
 const CALL_BYTES_MIN: usize = 1 << 10;
-/// A refusal is delayed for at most this long, in order to name the wait.
-const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A refusal is delayed for at most this long, in order to name its cause or its wait.
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(1);
+/// A longer body is not explained, because it has to fit into a query.
+const EXPLAINED_BYTES_MAX: usize = 100 << 10;
 /// Stands in for a wait that the service does not tell, because callers rely on `Retry-After`.
 const UNKNOWN_KEY_WAIT_SECONDS: u64 = 60;
 
@@ -58,6 +60,8 @@ pub(super) struct Call {
     pub(super) is_typed: bool,
     /// Whether the service reserves the texts of refusals.
     has_refusals: bool,
+    /// The query that asks why the body is invalid.
+    question: Option<Vec<u8>>,
     room: Room,
 }
 
@@ -82,7 +86,7 @@ impl Shared {
         room.memory.grow_to(length)
     }
 
-    fn quota_of(&self, caller: &Caller) -> Arc<Quota> {
+    pub(super) fn quota_of(&self, caller: &Caller) -> Arc<Quota> {
         let mut quotas = lock(&self.quotas.0);
         if quotas.len() > 2 * self.options.max_connections {
             quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
@@ -106,14 +110,14 @@ impl Shared {
     /// `began` is when the call arrived. After an error, nothing was sent.
     pub(super) async fn start(
         &self,
-        (caller, room): (&Caller, Room),
+        (caller, mut room): (&Caller, Room),
         kind: Kind<'_>,
         body: &[u8],
         began: Instant,
     ) -> Result<Call, Problem> {
         let link = self.link(began + self.timeout).await?;
         let pending = match kind {
-            Kind::Query => Pending::Query(Arc::clone(&link), link.wrap(caller, &[], body)?),
+            Kind::Query => Pending::Query(Arc::clone(&link), link.wrap(&caller.name, &[], body)?),
             Kind::Request([_, ..]) if !link.traits.accepts_callers => {
                 let text =
                     "this service keeps no idempotency keys: it needs Deduplication::admit_from";
@@ -130,7 +134,7 @@ impl Shared {
                 let wrapped = link
                     .traits
                     .accepts_callers
-                    .then(|| link.wrap(caller, key, body))
+                    .then(|| link.wrap(&caller.name, key, body))
                     .transpose()?;
                 // Such a service may get `admit_from` while this gateway runs.
                 if wrapped.is_none() && Envelope::decode(body).is_some() {
@@ -153,7 +157,16 @@ impl Shared {
             }
         };
         let (is_typed, has_refusals) = (link.traits.is_typed, link.traits.accepts_callers);
-        Ok(Call { pending, caller: Arc::clone(&caller.name), began, is_typed, has_refusals, room })
+        // The copy counts as memory, and a call without room for it is only not explained.
+        let is_explained = is_typed
+            && body.len() <= EXPLAINED_BYTES_MAX
+            && room.memory.grow_to(2 * body.len()).is_ok();
+        let question = is_explained.then(|| match kind {
+            Kind::Request(_) => [EXPLAIN_COMMAND, body].concat(),
+            Kind::Query => [EXPLAIN_QUERY, body].concat(),
+        });
+        let caller = Arc::clone(&caller.name);
+        Ok(Call { pending, caller, began, is_typed, has_refusals, question, room })
     }
 
     /// The answer, and the memory for it. Nothing tells its length earlier, so it may find no room.
@@ -200,25 +213,38 @@ impl Shared {
             Refusal::KeyReused => 422,
             Refusal::KeysFull => return Err(Box::pin(self.keys_full(call)).await),
             _ if !call.is_typed => return Ok(answer),
-            Refusal::Invalid => 400,
+            Refusal::Invalid => return Err(Box::pin(self.invalid(call)).await),
             Refusal::QuotaExceeded => 507,
             _ => 500,
         };
         Err(Problem::new(status, refusal.to_string()))
     }
 
-    /// The refusal is state, so its text cannot name the wait. A query asks for that.
-    async fn keys_full(&self, call: &mut Call) -> Problem {
-        let deadline = (call.began + self.timeout).min(Instant::now() + KEY_WAIT_TIMEOUT);
+    /// A refusal is state, so its text has no details. This query asks a typed service for them.
+    async fn ask_detail(&self, call: &mut Call, payload: &[u8]) -> Option<String> {
+        let deadline = (call.began + self.timeout).min(Instant::now() + DETAIL_TIMEOUT);
         let ask = async {
             let link = self.link(deadline).await.ok().filter(|it| it.traits.is_typed)?;
-            let query = Envelope { caller: call.caller.as_bytes(), key: &[], payload: KEY_WAIT };
-            let query = query.encode()?;
+            let query = link.wrap(&call.caller, &[], payload).ok()?;
             let query = async move { link.connection.query_async(&query).await };
             let answer = call.room.quota.query(query).await.ok()?;
-            str::from_utf8(&answer).ok()?.parse::<u64>().ok()
+            // An earlier member refuses the query.
+            let is_detail = !answer.is_empty() && !answer.starts_with(b"error: ");
+            String::from_utf8(answer).ok().filter(|_| is_detail)
         };
-        let wait_ms = timeout_at(deadline, ask).await.ok().flatten();
+        timeout_at(deadline, ask).await.ok().flatten()
+    }
+
+    async fn invalid(&self, call: &mut Call) -> Problem {
+        let cause = match call.question.take() {
+            Some(question) => self.ask_detail(call, &question).await,
+            None => None,
+        };
+        Problem::new(400, cause.unwrap_or_else(|| Refusal::Invalid.to_string()))
+    }
+
+    async fn keys_full(&self, call: &mut Call) -> Problem {
+        let wait_ms = self.ask_detail(call, KEY_WAIT).await.and_then(|it| it.parse::<u64>().ok());
         let retry_after = wait_ms.map(|it| it.div_ceil(1000).max(1));
         let wait = retry_after.map(|it| format!("; there is room in {it} s")).unwrap_or_default();
         let retry_after = retry_after.or(Some(UNKNOWN_KEY_WAIT_SECONDS));

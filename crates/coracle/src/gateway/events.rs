@@ -17,7 +17,8 @@ use super::access::Caller;
 use super::budget::parts;
 use super::problem::Problem;
 use super::routes::{Response, set, whole};
-use super::{Shared, lock};
+use super::server::Peer;
+use super::{HEARTBEAT_INTERVAL, Shared, lock};
 use crate::{ConnectionError, FeedEvent, FeedPlace};
 
 /// Reads at a time, for consumers that are new or behind.
@@ -25,8 +26,9 @@ const READS_MAX: usize = 16;
 const RECENT_BYTES_MAX: usize = 4 << 20;
 /// Pages that nobody extends are dropped, because no read would show a restore of the cluster.
 const UNWATCHED_MAX: Duration = Duration::from_secs(1);
-/// Proxies close connections that are silent for 30 s.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
+/// The kernel of a consumer takes more data only when the consumer has read a large part of its
+/// buffer. One that reads slowly and steadily therefore seems to read nothing for minutes.
+const SEND_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a consumer that is behind waits for memory, before it reads again.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the service is asked again whether a caller may read.
@@ -74,16 +76,19 @@ impl Default for Recent {
 }
 
 pub(super) async fn subscribe(
-    shared: &Arc<Shared>,
+    peer: &Peer,
     caller: Caller,
     place: FeedPlace,
 ) -> Result<Response, Problem> {
+    let (shared, tcp) = (&peer.shared, peer.tcp.clone());
     let mut consumer =
         Consumer { shared: Arc::clone(shared), caller, place, permitted_at: Instant::now() };
     // The first page comes before the headers, so that a wrong place gets its status.
     let first =
         timeout(shared.timeout, consumer.begin()).await.map_err(|_| shared.unavailable())??;
-    let opening = Bytes::from(format!("retry: 500\nid: {}\n\n", consumer.place));
+    // This fails only if the peer has left.
+    let _ = tcp.set_send_timeout(SEND_TIMEOUT.max(shared.timeout));
+    let opening = Bytes::from(opening((place == FeedPlace::NEWEST).then_some(consumer.place)));
     let rest = stream::unfold(Some(consumer), |consumer| async {
         let mut consumer = consumer?;
         let shared = Arc::clone(&consumer.shared);
@@ -105,14 +110,23 @@ pub(super) async fn subscribe(
             },
         )
     });
+    let rest = rest.take_until(async move { tcp.closed().await });
     let frames =
-        stream::iter([first, opening]).chain(rest).flat_map(|text| stream::iter(parts(text)));
+        stream::iter([opening, first]).chain(rest).flat_map(|text| stream::iter(parts(text)));
     let frames = frames.map(|part| Ok(Frame::data(part)));
-    let mut response =
-        whole(200, "text/event-stream", "").map(|_| StreamBody::new(frames).boxed_unsync());
+    let mut response = whole(200, "text/event-stream; charset=utf-8", "")
+        .map(|_| StreamBody::new(frames).boxed_unsync());
     set(&mut response, CACHE_CONTROL, "no-store");
     set(&mut response, HeaderName::from_static("x-accel-buffering"), "no");
     Ok(response)
+}
+
+/// A consumer that begins at the end needs that place, or it would miss what happens while it
+/// reconnects. Some libraries drop a block without data, and others take it for an empty event. So
+/// the place is an event of its own kind, and `retry` belongs to whichever block comes first.
+fn opening(end: Option<FeedPlace>) -> String {
+    let start = end.map(|end| format!("id: {end}\nevent: start\ndata: \"{end}\"\n\n"));
+    format!("retry: 500\n{}", start.unwrap_or_default())
 }
 
 impl Consumer {
@@ -224,10 +238,11 @@ async fn extend(shared: Arc<Shared>, caller: Caller, place: FeedPlace) {
 
 async fn read(shared: &Shared, caller: &Caller, mut place: FeedPlace) -> Result<Page, Problem> {
     let link = shared.link(Instant::now() + shared.timeout).await?;
-    let answer = match link.connection.query_async(&link.wrap(caller, &[], &place.query())?).await {
-        Err(ConnectionError::QueryRefused { reason }) => return Err(Problem::new(403, reason)),
-        answer => answer?,
-    };
+    let answer =
+        match link.connection.query_async(&link.wrap(&caller.name, &[], &place.query())?).await {
+            Err(ConnectionError::QueryRefused { reason }) => return Err(Problem::new(403, reason)),
+            answer => answer?,
+        };
     let (mut before, mut text, mut starts) = (place, String::new(), Vec::new());
     for FeedEvent { place, payload, .. } in place.advance(&answer)? {
         starts.push((std::mem::replace(&mut before, place), text.len()));

@@ -8,7 +8,7 @@ use wire::cluster::feed::{MAGIC, ServiceTraits, encoded};
 use wire::message::Message as _;
 use wire::numbered::envelope::Envelope;
 
-use super::access::Caller;
+use super::access::ANONYMOUS;
 use super::problem::Problem;
 use super::{Shared, report};
 use crate::connection::ConnectionStatus;
@@ -39,12 +39,12 @@ impl Link {
     /// Each payload gets an envelope, so that no caller can bring one of its own.
     pub(super) fn wrap(
         &self,
-        caller: &Caller,
+        caller: &str,
         key: &[u8],
         payload: &[u8],
     ) -> Result<Vec<u8>, Problem> {
-        let is_unnamed = caller.is_anonymous() && !self.traits.is_gateway;
-        let caller = if is_unnamed { &[] } else { caller.name.as_bytes() };
+        let is_unnamed = caller == ANONYMOUS && !self.traits.is_gateway;
+        let caller = if is_unnamed { &[] } else { caller.as_bytes() };
         let too_long = || Problem::new(400, format!("a key of {} bytes exceeds 255", key.len()));
         Envelope { caller, key, payload }.encode().ok_or_else(too_long)
     }

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use super::Shared;
 
-const STATUSES: [u16; 19] =
-    [200, 101, 204, 400, 401, 403, 404, 405, 408, 409, 410, 413, 422, 429, 500, 501, 502, 503, 504];
+const STATUSES: [u16; 22] = [
+    200, 101, 204, 400, 401, 403, 404, 405, 408, 409, 410, 413, 415, 422, 429, 431, 500, 501, 502,
+    503, 504, 507,
+];
 const BOUNDS: [f64; 9] = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 1.0, f64::INFINITY];
 
 /// Relaxed: no other memory depends on a count.
@@ -28,6 +30,7 @@ impl Count {
 pub(super) struct Metrics {
     pub(super) refused_connections: Count,
     pub(super) failed_connections: Count,
+    pub(super) refused_handshakes: Count,
     pub(super) failed_reloads: Count,
     pub(super) events: Count,
     responses: [Count; STATUSES.len()],
@@ -86,11 +89,25 @@ impl Shared {
                 "Idle, slow or invalid peers.",
                 it.failed_connections.get(),
             ),
+            (
+                "refused_handshakes_total",
+                "Handshakes of TLS that failed.",
+                it.refused_handshakes.get(),
+            ),
             ("failed_reloads_total", "Invalid changes of the files.", it.failed_reloads.get()),
             ("events_total", "Events read from the cluster.", it.events.get()),
         ] {
             let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
             family(name, kind, help, vec![format!(" {value}")]);
+        }
+        if let Some(expiry_s) = self.access().tls.as_ref().and_then(|it| it.expiry_s) {
+            let help = "When the gateway's own certificate expires.";
+            family(
+                "certificate_expiry_timestamp_seconds",
+                "gauge",
+                help,
+                vec![format!(" {expiry_s}")],
+            );
         }
         let responses = STATUSES.iter().zip(&it.responses);
         let responses =

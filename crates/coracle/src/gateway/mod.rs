@@ -12,11 +12,13 @@ mod events;
 mod link;
 mod metered;
 mod metrics;
+mod openapi;
 mod problem;
 mod quota;
 mod routes;
 mod server;
 mod socket;
+mod tcp;
 mod tls;
 mod turn;
 
@@ -28,12 +30,16 @@ use std::time::Duration;
 
 use runtime::Nanos;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use crate::ConnectOptions;
 use crate::connection::DriverChoice;
 pub use crate::options::gateway_options::GatewayOptions;
 use access::Access;
 use budget::Budget;
+
+/// Proxies close connections that are silent for 30 s.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// A running gateway. Dropping it refuses new connections, and waits until the requests in flight
 /// are answered, for at most [`GatewayOptions::timeout`].
@@ -59,6 +65,8 @@ struct Shared {
     quotas: calls::Quotas,
     recent: events::Recent,
     metrics: metrics::Metrics,
+    /// When a refused handshake was last reported.
+    refusal_reported_at: Mutex<Option<Instant>>,
 }
 
 impl Gateway {
@@ -76,7 +84,7 @@ impl Gateway {
         let fail = |cause| io::Error::other(format!("gateway: {cause}"));
         connect.check_for(members).map_err(|error| fail(error.to_string()))?;
         check(&options).map_err(fail)?;
-        let files = access::read_files(&options).map_err(fail)?;
+        let files = access::read_files(&options, &access::Files::default()).map_err(fail)?;
         let access = Access::new(&files).map_err(fail)?;
         let listener = server::bind(&options).map_err(fail)?;
         // A node needs the rest.
@@ -98,6 +106,7 @@ impl Gateway {
             quotas: calls::Quotas::default(),
             recent: events::Recent::default(),
             metrics: metrics::Metrics::default(),
+            refusal_reported_at: Mutex::default(),
             options,
         });
         let (address, is_draining) = (listener.local_addr()?, shared.is_draining.clone());

@@ -16,7 +16,7 @@ use super::budget::{PART_BYTES, parts};
 use super::calls::{Kind, Room};
 use super::problem::Problem;
 use super::server::{LINGER, Peer};
-use super::{Shared, events, socket};
+use super::{Shared, events, openapi, socket};
 
 pub(super) type Request = hyper::Request<Incoming>;
 pub(super) type Response = hyper::Response<UnsyncBoxBody<Bytes, Infallible>>;
@@ -32,8 +32,11 @@ pub(super) async fn respond(peer: &Arc<Peer>, mut request: Request) -> Response 
     let mut response =
         result.unwrap_or_else(|it| whole(it.status, "application/problem+json", it.json()));
     match response.status().as_u16() {
-        401 => set(&mut response, header::WWW_AUTHENTICATE, "Bearer"),
+        401 => set(&mut response, header::WWW_AUTHENTICATE, "Bearer realm=\"coracle\""),
         405 => set(&mut response, header::ALLOW, methods(request.uri().path()).unwrap_or("")),
+        400 if request.uri().path() == "/socket" => {
+            set(&mut response, header::SEC_WEBSOCKET_VERSION, "13");
+        }
         _ => {}
     }
     if let Some(seconds) = retry_after {
@@ -64,7 +67,9 @@ fn methods(path: &str) -> Option<&'static str> {
     match path {
         "/request" | "/query" => Some("POST"),
         "/feed" | "/socket" => Some("GET"),
-        "/health" | "/metrics" | "/openapi.json" => Some("GET, HEAD"),
+        // HAProxy checks with OPTIONS by default.
+        "/health" => Some("GET, HEAD, OPTIONS"),
+        "/metrics" | "/openapi.json" => Some("GET, HEAD"),
         _ => None,
     }
 }
@@ -94,7 +99,11 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
     match path {
         "/health" if shared.cluster.borrow().trouble.is_some() => Err(shared.unavailable()),
         "/health" => Ok(whole(200, JSON, "{\"status\":200}\n")),
-        "/openapi.json" => Ok(whole(200, JSON, include_str!("openapi.json"))),
+        // The types of a service are only for those who may call it.
+        "/openapi.json" => match authenticate(None) {
+            Ok(caller) => Ok(whole(200, JSON, Box::pin(shared.description(&caller)).await?)),
+            Err(_) => Ok(whole(200, JSON, openapi::GENERAL)),
+        },
         "/metrics" => authenticate(None)
             .map(|_| whole(200, "text/plain; version=0.0.4", shared.metrics_text())),
         // Browsers cannot set headers for these two.
@@ -105,15 +114,11 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
             let last = headers.get("last-event-id").filter(|it| !it.is_empty());
             let last = last.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
             let place = last.or_else(|| parameter(request, "after"));
-            Box::pin(events::subscribe(
-                shared,
-                caller,
-                place.as_deref().unwrap_or("newest").parse()?,
-            ))
-            .await
+            Box::pin(events::subscribe(peer, caller, place.as_deref().unwrap_or("newest").parse()?))
+                .await
         }
-        "/query" => call(shared, &caller(None)?, Kind::Query, request.body_mut()).await,
-        _ => call(shared, &caller(None)?, Kind::Request(&key(headers)?), request.body_mut()).await,
+        "/query" => call(shared, &caller(None)?, Kind::Query, request).await,
+        _ => call(shared, &caller(None)?, Kind::Request(&key(headers)?), request).await,
     }
 }
 
@@ -139,15 +144,16 @@ async fn call(
     shared: &Shared,
     caller: &Caller,
     kind: Kind<'_>,
-    body: &mut Incoming,
+    request: &mut Request,
 ) -> Result<Response, Problem> {
     let slow =
         |_| Problem::new(408, format!("the body has not arrived within {:?}", shared.timeout));
     let (bytes, room) =
-        timeout(shared.timeout, read(shared, caller, body)).await.map_err(slow)??;
+        timeout(shared.timeout, read(shared, caller, request.body_mut())).await.map_err(slow)??;
     let call = shared.start((caller, room), kind, &bytes, Instant::now()).await?;
     drop(bytes);
-    let (is_typed, (mut answer, memory)) = (call.is_typed, shared.finish(call).await?);
+    let (is_typed, result) = (call.is_typed, shared.finish(call).await);
+    let (mut answer, memory) = result.map_err(|it| blame_encoding(it, request.headers()))?;
     // The binary codecs begin with a control character.
     if is_typed && answer.first().is_some_and(u8::is_ascii_graphic) {
         answer.reserve_exact(1);
@@ -155,6 +161,16 @@ async fn call(
         return Ok(whole(200, JSON, memory.attach(answer)));
     }
     Ok(whole(200, "application/octet-stream", memory.attach(answer)))
+}
+
+/// A service on bytes may decode a compressed body itself, so only a refusal shows that it cannot.
+fn blame_encoding(problem: Problem, headers: &HeaderMap) -> Problem {
+    match headers.get(header::CONTENT_ENCODING) {
+        Some(coding) if problem.status == 400 && coding != "identity" => {
+            Problem::new(415, format!("Content-Encoding {coding:?}: expected a plain body"))
+        }
+        _ => problem,
+    }
 }
 
 async fn read(

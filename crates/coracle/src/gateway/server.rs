@@ -1,7 +1,8 @@
 //! Accepts connections, within their limits, and drains them at the end.
 
 use std::convert::Infallible;
-use std::net::ToSocketAddrs as _;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,14 +11,15 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::access::Caller;
 use super::budget::Lease;
 use super::problem::Problem;
-use super::{GatewayOptions, Shared, lock, routes, tls};
+use super::tcp::Tcp;
+use super::{GatewayOptions, Shared, lock, report, routes, tls};
 
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const BACKLOG: i32 = 4096;
@@ -27,6 +29,8 @@ const SURPLUS_MAX: usize = 64;
 /// For how long the rest of a refused request is read. A socket that is closed with unread bytes
 /// resets its connection, and the peer may then lose the refusal.
 pub(super) const LINGER: Duration = Duration::from_millis(500);
+/// Anyone who reaches the port can fail a handshake, so not each one gets a line.
+const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -35,6 +39,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub(super) struct Peer {
     pub(super) shared: Arc<Shared>,
     pub(super) certified: Option<Caller>,
+    pub(super) tcp: Tcp,
     seat: Mutex<Seat>,
     _permit: OwnedSemaphorePermit,
 }
@@ -49,8 +54,14 @@ enum Seat {
 }
 
 impl Peer {
-    fn new(shared: &Arc<Shared>, seat: Seat, permit: OwnedSemaphorePermit) -> Self {
-        Self { shared: Arc::clone(shared), certified: None, seat: seat.into(), _permit: permit }
+    fn new(shared: &Arc<Shared>, tcp: Tcp, seat: Seat, permit: OwnedSemaphorePermit) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            certified: None,
+            tcp,
+            seat: seat.into(),
+            _permit: permit,
+        }
     }
 
     pub(super) fn is_surplus(&self) -> bool {
@@ -97,19 +108,20 @@ pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
             accepted = listener.accept() => accepted,
             () = &mut draining => break,
         };
-        let Ok((socket, _)) = accepted else {
+        let Ok((socket, address)) = accepted else {
             shared.metrics.failed_connections.add(1);
             sleep(Duration::from_millis(10)).await;
             continue;
         };
+        let tcp = Tcp::new(socket);
         if let Ok(permit) = Arc::clone(&shared.connections).try_acquire_owned() {
-            tokio::spawn(serve(Peer::new(shared, Seat::Unnamed, permit), socket));
+            tokio::spawn(serve(Peer::new(shared, tcp, Seat::Unnamed, permit), address));
             continue;
         }
         shared.metrics.refused_connections.add(1);
         if let Ok(permit) = Arc::clone(&surplus).try_acquire_owned() {
-            let peer = Peer::new(shared, Seat::Surplus, permit);
-            tokio::spawn(timeout(2 * LINGER, serve(peer, socket)));
+            let peer = Peer::new(shared, tcp, Seat::Surplus, permit);
+            tokio::spawn(timeout(2 * LINGER, serve(peer, address)));
         }
     }
     drop(listener);
@@ -117,22 +129,32 @@ pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
     let _ = timeout(shared.timeout, shared.connections.acquire_many(all)).await;
 }
 
-async fn open(peer: &mut Peer, socket: TcpStream) -> Option<Box<dyn Stream>> {
-    socket.set_nodelay(true).ok()?;
-    // The kernel ends a connection whose peer is gone, or reads nothing.
-    #[cfg(target_os = "linux")]
-    SockRef::from(&socket).set_tcp_user_timeout(Some(peer.shared.timeout)).ok()?;
-    let Some(acceptor) = peer.shared.access().tls.clone() else { return Some(Box::new(socket)) };
-    let stream =
-        timeout(peer.shared.timeout, Box::pin(acceptor.accept(socket))).await.ok()?.ok()?;
+async fn open(peer: &mut Peer, address: SocketAddr) -> Option<Box<dyn Stream>> {
+    let (shared, socket) = (&peer.shared, peer.tcp.clone());
+    socket.set_send_timeout(shared.timeout).ok()?;
+    let acceptor = shared.access().tls.as_ref().map(|it| it.acceptor.clone());
+    let Some(acceptor) = acceptor else { return Some(Box::new(socket)) };
+    let stream = timeout(shared.timeout, Box::pin(acceptor.accept(socket))).await.ok()?;
+    let stream = stream.inspect_err(|error| on_failed_handshake(shared, address, error)).ok()?;
     peer.certified =
         stream.get_ref().1.peer_certificates().and_then(|it| tls::caller_in(it.first()?));
     Some(Box::new(stream))
 }
 
-async fn serve(mut peer: Peer, socket: TcpStream) {
+fn on_failed_handshake(shared: &Shared, address: SocketAddr, error: &io::Error) {
+    let Some(cause) = tls::refusal(error) else { return };
+    shared.metrics.refused_handshakes.add(1);
+    let mut reported_at = lock(&shared.refusal_reported_at);
+    if reported_at.is_none_or(|it| it.elapsed() >= REFUSAL_REPORT_INTERVAL) {
+        *reported_at = Some(Instant::now());
+        drop(reported_at);
+        report(&format!("the TLS handshake with {address} has failed: {cause}"));
+    }
+}
+
+async fn serve(mut peer: Peer, address: SocketAddr) {
     let shared = Arc::clone(&peer.shared);
-    let Some(stream) = open(&mut peer, socket).await else {
+    let Some(stream) = open(&mut peer, address).await else {
         return shared.metrics.failed_connections.add(1);
     };
     let peer = Arc::new(peer);
@@ -142,7 +164,8 @@ async fn serve(mut peer: Peer, socket: TcpStream) {
     });
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(shared.idle_timeout);
-    builder.max_buf_size(HEAD_BYTES_MAX).writev(false);
+    // Programs such as `nc -N` close their side after the request, and then wait for the answer.
+    builder.max_buf_size(HEAD_BYTES_MAX).writev(false).half_close(true);
     let mut connection =
         pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
     let result = tokio::select! {
@@ -153,6 +176,9 @@ async fn serve(mut peer: Peer, socket: TcpStream) {
             connection.await
         }
     };
+    if result.as_ref().is_err_and(hyper::Error::is_parse_too_large) {
+        shared.metrics.on_response(431);
+    }
     // Consumers of events end by closing their connection.
     if result.is_err_and(|error| !error.is_incomplete_message()) {
         shared.metrics.failed_connections.add(1);

@@ -11,6 +11,7 @@
 use std::io::{ErrorKind, Write as _};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::stream::{self, SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -28,7 +29,6 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, O
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::Shared;
 use super::access::Caller;
 use super::budget::{Lease, PART_BYTES};
 use super::calls::{Call, Kind, Room};
@@ -36,6 +36,7 @@ use super::metered::{Meter, Metered};
 use super::problem::Problem;
 use super::routes::{Request, Response};
 use super::server::{LINGER, Peer};
+use super::{HEARTBEAT_INTERVAL, Shared};
 
 /// The gateway reads no more from a socket while this many of its calls are unanswered.
 const IN_FLIGHT_MAX: usize = 1024;
@@ -113,19 +114,22 @@ impl Calls<'_> {
         queue: UnboundedSender<Item<Arrived>>,
     ) -> Option<()> {
         let shared = self.shared;
-        let (mut draining, mut is_pinged) = (pin!(shared.draining()), false);
+        let (mut draining, mut silence) = (pin!(shared.draining()), Duration::ZERO);
+        let interval = HEARTBEAT_INTERVAL.min(shared.idle_timeout / 2);
         let (code, reason) = loop {
             let next = tokio::select! {
                 biased;
                 () = &mut draining => break (CloseCode::Away, "the gateway ends"),
-                next = timeout(shared.idle_timeout / 2, source.next()) => next,
+                next = timeout(interval, source.next()) => next,
             };
-            let was_pinged = std::mem::replace(&mut is_pinged, next.is_err());
+            silence = if next.is_err() { silence + interval } else { Duration::ZERO };
             if let Err(cause) = shared.check_proof(&self.caller) {
                 break (CloseCode::Policy, cause);
             }
             let item = match next {
-                Err(_) if was_pinged => break (CloseCode::Policy, "no answer to a ping"),
+                Err(_) if silence >= shared.idle_timeout => {
+                    break (CloseCode::Policy, "no answer to a ping");
+                }
                 Err(_) => Item::Control(Message::Ping("".into())),
                 Ok(Some(Ok(message @ (Message::Text(_) | Message::Binary(_))))) => {
                     let (head, call) = self.accept(message.is_text(), &message.into_data());
@@ -142,6 +146,7 @@ impl Calls<'_> {
                 Ok(Some(Err(Error::Io(error)))) if error.kind() == ErrorKind::OutOfMemory => {
                     break (CloseCode::Again, "the message finds no room within max.memory");
                 }
+                Ok(Some(Err(Error::Utf8(_)))) => break (CloseCode::Invalid, "text is not UTF-8"),
                 Ok(Some(Err(_))) => break (CloseCode::Protocol, "invalid frame"),
                 Ok(None) => return None,
             };

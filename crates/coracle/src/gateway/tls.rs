@@ -1,28 +1,64 @@
 //! Configures TLS, and finds the name in a client's certificate.
 
 use std::fmt::Display;
+use std::io;
 use std::sync::Arc;
 
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
-use x509_cert::der::Decode as _;
+use tokio_rustls::rustls::{Error, RootCertStore, ServerConfig, crypto};
+use x509_cert::Version;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::{Any, Decode as _, Tag, Tagged as _};
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
 use super::access::{Caller, Proof, is_name};
 
+const NOT_VERSION_3: &str = "expected a certificate of X.509 version 3: issue it with an \
+    extension, such as subjectAltName";
+const KEY_KINDS: &str = "expected a key of RSA with 2048 to 4096 bits, Ed25519, P-256 or P-384, \
+    the last two with their public key, which `openssl ec -in KEY -out NEW` adds";
+
 /// A path, and the text there.
 type File = (String, String);
 
-pub(super) fn acceptor(
-    chain: &File,
-    key: &File,
-    authorities: Option<&File>,
-) -> Result<TlsAcceptor, String> {
+pub(super) struct Tls {
+    pub(super) acceptor: TlsAcceptor,
+    /// When the gateway's own certificate expires, in seconds since 1970.
+    pub(super) expiry_s: Option<u64>,
+}
+
+impl Tls {
+    pub(super) fn new(
+        chain: &File,
+        key: &File,
+        authorities: Option<&File>,
+    ) -> Result<Self, String> {
+        // The library accepts some certificates that this parser does not.
+        let own = x509_cert::Certificate::from_der(&certificates(chain)?[0]).ok();
+        let own = own.map(|it| it.tbs_certificate);
+        if own.as_ref().is_some_and(|it| it.version != Version::V3) {
+            return Err(at(chain)(NOT_VERSION_3));
+        }
+        let expiry_s = own.map(|it| it.validity.not_after.to_unix_duration().as_secs());
+        Ok(Self { acceptor: acceptor(chain, key, authorities)?, expiry_s })
+    }
+
+    pub(super) fn has_expired(&self) -> bool {
+        self.expiry_s.is_some_and(|expiry_s| UnixTime::now().as_secs() > expiry_s)
+    }
+}
+
+/// Why a handshake was refused; `None` if the peer has only left.
+pub(super) fn refusal(error: &io::Error) -> Option<String> {
+    let text = error.get_ref()?.downcast_ref::<Error>()?.to_string();
+    Some(if text.contains("UnsupportedCertVersion") { NOT_VERSION_3.to_string() } else { text })
+}
+
+fn acceptor(chain: &File, key: &File, authorities: Option<&File>) -> Result<TlsAcceptor, String> {
     // `ring` has no post-quantum key exchange, but the driver needs this library anyway.
     #[allow(deprecated)]
     let provider = Arc::new(crypto::ring::default_provider());
@@ -38,6 +74,7 @@ pub(super) fn acceptor(
     let (chain, private) = (certificates(chain)?, PrivateKeyDer::from_pem_slice(key.1.as_bytes()));
     let private =
         private.map_err(|_| at(key)("expected a private key in PEM, without a password"))?;
+    provider.key_provider.load_private_key(private.clone_key()).map_err(|_| at(key)(KEY_KINDS))?;
     let builder =
         ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = builder
@@ -60,12 +97,22 @@ fn at<E: Display>((path, _): &File) -> impl Fn(E) -> String {
     move |cause| format!("{path}: {cause}")
 }
 
+fn text_of(value: &Any) -> Option<String> {
+    match value.tag() {
+        Tag::BmpString => {
+            let units = value.value().as_chunks().0.iter().map(|it| u16::from_be_bytes(*it));
+            char::decode_utf16(units).collect::<Result<_, _>>().ok()
+        }
+        _ => String::from_utf8(value.value().to_vec()).ok(),
+    }
+}
+
 /// The common name of a verified certificate, or else its first DNS name, URI or mail address.
 pub(super) fn caller_in(certificate: &[u8]) -> Option<Caller> {
     let content = x509_cert::Certificate::from_der(certificate).ok()?.tbs_certificate;
     let attributes = content.subject.0.iter().flat_map(|it| it.0.iter());
     let name: Arc<str> = match attributes.rev().find(|it| it.oid == COMMON_NAME) {
-        Some(attribute) => str::from_utf8(attribute.value.value()).ok()?.into(),
+        Some(attribute) => text_of(&attribute.value)?.into(),
         None => content.get::<SubjectAltName>().ok()??.1.0.iter().find_map(|name| match name {
             GeneralName::DnsName(it)
             | GeneralName::UniformResourceIdentifier(it)
