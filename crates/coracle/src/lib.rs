@@ -85,7 +85,7 @@ pub mod typed;
 pub use blocking::cluster_session::{ClusterSession, ClusterSessionError};
 pub use blocking::wait::Wait;
 #[doc(inline)]
-pub use cluster_client::{FeedError, FeedEvent, FeedPlace};
+pub use cluster_client::{FeedError, FeedEvent, FeedPlace, TableCopy};
 #[doc(inline)]
 pub use connection;
 #[doc(inline)]

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use runtime::random::Rng;
 use typed::{Codec, Data, Events, Reports, Service, Typed};
+use wire::cluster::private_events::PrivateEvent;
+use wire::numbered::envelope::Envelope;
 
 use crate::Simulation;
 use crate::setup::Consumer;
@@ -33,13 +35,41 @@ impl<S: Service> Simulation<Typed<S>> {
         self.query_messages(move |random| encoded(&next(random)))
     }
 
+    /// Like [`Simulation::commands`]. `next` also returns the principal that sends the command.
+    pub fn commands_as<P: AsRef<str>>(
+        self,
+        mut next: impl FnMut(&mut Rng) -> (P, S::Command) + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.messages(move |random| encoded_as(next(random)))
+    }
+
+    /// Like [`Simulation::queries`]. `next` also returns the principal that sends the query.
+    pub fn queries_as<P: AsRef<str>>(
+        self,
+        mut next: impl FnMut(&mut Rng) -> (P, S::Query) + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.query_messages(move |random| encoded_as(next(random)))
+    }
+
     /// Like [`Simulation::model`].
     pub fn answers<M: Clone + Send + Sync + 'static>(
         self,
         initial: M,
         execute: impl Fn(&mut M, S::Command) -> S::Answer + Send + Sync + 'static,
     ) -> Self {
-        self.model(initial, move |model, it| encoded(&execute(model, decoded(it.payload))))
+        self.answers_as(initial, move |model, _, command| execute(model, command))
+    }
+
+    /// Like [`Simulation::answers`]. `execute` also gets the principal of the command.
+    pub fn answers_as<M: Clone + Send + Sync + 'static>(
+        self,
+        initial: M,
+        execute: impl Fn(&mut M, &str, S::Command) -> S::Answer + Send + Sync + 'static,
+    ) -> Self {
+        self.model(initial, move |model, request| {
+            let Envelope { caller, payload, .. } = Envelope::open(request.payload);
+            encoded(&execute(model, &String::from_utf8_lossy(caller), decoded(payload)))
+        })
     }
 
     /// Like [`Simulation::invariant`], while the rules of `S` are in force.
@@ -76,7 +106,10 @@ impl<S: Service> Simulation<Typed<S>> {
     {
         self.feed(move |service, events| {
             if let Some(state) = service.state() {
-                check(state, events.iter().map(|it| decoded(it)).collect());
+                check(
+                    state,
+                    events.iter().map(|it| decoded(PrivateEvent::payload_of(it))).collect(),
+                );
             }
         })
     }
@@ -91,6 +124,14 @@ impl<S: Service> Simulation<Typed<S>> {
 
 fn encoded(value: &impl Data) -> Vec<u8> {
     typed::encode_request(Codec::default(), None, value).expect("the value can be encoded")
+}
+
+/// The simulated clients have no keys, so they may name callers as a gateway does.
+fn encoded_as((principal, value): (impl AsRef<str>, impl Data)) -> Vec<u8> {
+    let (caller, payload) = (principal.as_ref().as_bytes(), &encoded(&value));
+    let envelope = Envelope { caller, key: &[], payload };
+    assert!(envelope.principal(b"").is_some(), "{} is a reserved name", principal.as_ref());
+    envelope.encode().expect("a principal has at most 255 bytes")
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {

@@ -87,6 +87,10 @@ open_enum! {
         Missing = 1,
         /// Nothing: this feed never had the event that the reader names.
         OtherHistory = 2,
+        /// The events after its mark that the reader may see, because some are private.
+        Selected = 3,
+        /// Nothing: tells a gateway that asks for the newest place that its caller sees all events.
+        SeesAll = 4,
     }
 }
 
