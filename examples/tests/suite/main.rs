@@ -6,4 +6,5 @@ mod market;
 mod payments;
 mod queue;
 mod run;
+mod tickets;
 mod versions;
