@@ -7,8 +7,9 @@ import json
 import sys
 import time
 
-import coracle
 import httpx
+
+import coracle
 
 shop, provider = coracle.connect(sys.argv[1]), httpx.Client(base_url=sys.argv[2], trust_env=False)
 while True:

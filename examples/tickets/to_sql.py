@@ -6,9 +6,10 @@ import sys
 
 import coracle
 
+COLUMNS = "id unique, customer, show, cents, status, code"
 STORE = "replace into orders values (:id, :customer, :show, :cents, :status, :code)"
 shop, database = coracle.connect(sys.argv[1], read_only=True), sqlite3.connect(sys.argv[2])
-database.execute("create table if not exists orders (id unique, customer, show, cents, status, code)")
+database.execute(f"create table if not exists orders ({COLUMNS})")
 database.execute("create table if not exists feed (place)")
 if not database.execute("select place from feed").fetchone():
     with database:

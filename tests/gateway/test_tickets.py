@@ -51,8 +51,9 @@ class Customer:
         self.page.find_element("css selector", "#orders button").click()
 
     def has_orders(self, *expected: tuple[str, str]) -> None:
-        rows = lambda: [row.split("\t") for row in self.texts("#orders tr")]  # noqa: E731
-        until(lambda: [(row[0], row[2]) for row in rows()] == list(expected))
+        """Each is the seats and the status."""
+        shown = (self.texts("#orders tr") for _ in itertools.count())
+        until(lambda: tuple(tuple(row.split("\t")[:3:2]) for row in next(shown)) == expected)
 
 
 def start_worker(lab: Lab, script: str, key: str, argument: str) -> None:
@@ -183,10 +184,10 @@ import sys
 
 from shop import AuthenticatedClient
 from shop.api.default import request
-from shop.models import CommandHold, CommandHoldHold
+from shop.models import CommandHold, CommandHoldFields
 
 client = AuthenticatedClient(sys.argv[1], token=sys.argv[2], httpx_args={"trust_env": False})
-body = CommandHold(hold=CommandHoldHold(show=1, seats=[2]))
+body = CommandHold(hold=CommandHoldFields(show=1, seats=[2]))
 print(request.sync(client=client, body=body))
 """
 

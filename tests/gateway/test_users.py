@@ -106,7 +106,7 @@ def test_the_shapes_of_common_providers_work(lab: Lab, provider: Provider) -> No
     provider.add_key("a/b+c=")
     for algorithm in ["ES256", "ES384", "PS256", "RS512", "EdDSA"]:
         provider.add_key(algorithm, algorithm)
-    roles = {"realm_access": {"roles": [f"role-number-{it}" for it in range(450)]}}
+    roles = {"realm_access": {"roles": [f"role-number-{it}" for it in range(470)]}}
     shapes = {
         "keycloak": (f"{base}/realms/a", [], {"aud": ["shop", "account"], "azp": "shop"} | roles),
         "auth0": (f"{base}/", [], {"sub": "auth0|5f7c", "aud": ["shop", f"{base}/userinfo"]}),
