@@ -76,7 +76,13 @@ mod tests {
             .commands_as(|random| {
                 (format!("user:{}", random.below(3)), random.below(9).to_string())
             })
-            .queries_as(|random| ("support", format!("user:{}", random.below(3))))
+            .queries_as(|random| ("user:0", format!("user:{}", random.below(3))))
+            .query_answers(|user, owner, answer| {
+                assert_eq!(answer == Answer::Forbidden, user != owner);
+            })
+            .events_for("user:0", |_, events| {
+                assert!(!events.is_empty() && events.iter().all(|it| it.owner == "user:0"));
+            })
             .answers_as(std::collections::BTreeMap::new(), |model, user, text| {
                 Answer::Note(model.insert(user.to_owned(), text))
             })

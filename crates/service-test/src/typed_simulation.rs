@@ -8,7 +8,7 @@ use wire::cluster::private_events::PrivateEvent;
 use wire::numbered::envelope::Envelope;
 
 use crate::Simulation;
-use crate::setup::Consumer;
+use crate::setup::{Consumer, Revision};
 use crate::simulation::downcast;
 
 impl Simulation<()> {
@@ -49,6 +49,43 @@ impl<S: Service> Simulation<Typed<S>> {
         mut next: impl FnMut(&mut Rng) -> (P, S::Query) + Clone + Send + Sync + 'static,
     ) -> Self {
         self.query_messages(move |random| encoded_as(next(random)))
+    }
+
+    /// Lets `revise` change each command and its principal just before a client sends it. It gets
+    /// the state after all committed commands, and so can fill in an id that the service has made.
+    pub fn revise_commands(
+        mut self,
+        revise: impl Fn(&S, &mut String, &mut S::Command) + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.command_revision = Some(revision(revise));
+        self
+    }
+
+    /// Like [`Simulation::revise_commands`], for queries.
+    pub fn revise_queries(
+        mut self,
+        revise: impl Fn(&S, &mut String, &mut S::Query) + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.query_revision = Some(revision(revise));
+        self
+    }
+
+    /// Calls `check` with the principal, the query and the answer of each query, at the end of each
+    /// run. Leaves out those that have other types, as before an upgrade.
+    pub fn query_answers(
+        mut self,
+        check: impl Fn(&str, S::Query, S::Answer) + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.end_checks.push(Arc::new(move |_, history| {
+            for it in history.log.iter().flat_map(|entry| &entry.queries) {
+                if let (Ok(query), Ok(answer)) =
+                    (typed::decode(&it.message), typed::decode(&it.answer))
+                {
+                    check(&String::from_utf8_lossy(&it.principal), query, answer);
+                }
+            }
+        }));
+        self
     }
 
     /// Like [`Simulation::model`].
@@ -114,12 +151,43 @@ impl<S: Service> Simulation<Typed<S>> {
         })
     }
 
+    /// Like [`Simulation::events`], with only those that this principal gets from the feed. A
+    /// simulation may have several of these checks.
+    pub fn events_for(
+        mut self,
+        principal: &str,
+        check: impl Fn(&S, Vec<S::Event>) + Send + Sync + 'static,
+    ) -> Self
+    where
+        S: Events,
+    {
+        let principal = principal.to_string();
+        self.setup.end_checks.push(Arc::new(move |service, history| {
+            if let Some(state) = downcast::<Typed<S>>(service).state() {
+                check(state, typed::events_for(state, &principal, history.emitted()));
+            }
+        }));
+        self
+    }
+
     /// Begins each run with the program of `Old`. Between the faults, the members get the new one
     /// in turn, one of them goes back for a while, and an operator tries to switch after each step.
     pub fn upgrade_from<Old: Service>(mut self) -> Self {
         self.setup.upgrade = Some((Arc::new(|| Box::new(Typed::<S>::running::<Old>())), S::RULES));
         self
     }
+}
+
+fn revision<S: Service, T: Data>(
+    revise: impl Fn(&S, &mut String, &mut T) + Send + Sync + 'static,
+) -> Revision {
+    Arc::new(move |service, message| {
+        let Some(state) = downcast::<Typed<S>>(service).state() else { return message.to_vec() };
+        let Envelope { caller, payload, .. } = Envelope::open(message);
+        let (mut principal, mut value) = (String::from_utf8_lossy(caller).into(), decoded(payload));
+        revise(state, &mut principal, &mut value);
+        if principal.is_empty() { encoded(&value) } else { encoded_as((principal, value)) }
+    })
 }
 
 fn encoded(value: &impl Data) -> Vec<u8> {

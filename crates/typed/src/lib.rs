@@ -35,6 +35,8 @@ pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
 pub use state::table::Table;
 pub use state::timers::Timers;
 pub use testing::TestService;
+#[doc(hidden)]
+pub use testing::events_for;
 pub use versions::Previous;
 #[doc(hidden)]
 pub use {

@@ -105,7 +105,7 @@ impl<S: Service> TestService<S> {
         reports
     }
 
-    /// Takes the events that were emitted since the last call, whoever may read them.
+    /// Takes the events that were emitted since the last call, also the private ones.
     pub fn events(&mut self) -> Vec<S::Event>
     where
         S: Events,
@@ -124,11 +124,7 @@ impl<S: Service> TestService<S> {
     where
         S: Events,
     {
-        let sees_all =
-            is_gateway(principal.as_bytes()) || self.state().may_read_all_events(principal);
-        let reader = if sees_all { Reader::All } else { Reader::Named(principal.into()) };
-        let events = self.cluster.events.iter().filter(|_| self.state().may_read_feed(principal));
-        events.filter_map(|event| reader.view(event)).map(decoded).collect()
+        events_for(self.state(), principal, self.cluster.events.iter().map(|it| &it[..]))
     }
 
     /// The state.
@@ -204,6 +200,19 @@ impl<S: Service> TestService<S> {
 
 fn encoded(value: &impl Data) -> Vec<u8> {
     encode_request(Codec::default(), None, value).expect("the request can be encoded")
+}
+
+/// What a consumer with this principal gets of these events.
+#[doc(hidden)]
+pub fn events_for<'a, S: Service + Events>(
+    state: &S,
+    principal: &str,
+    events: impl IntoIterator<Item = &'a [u8]>,
+) -> Vec<S::Event> {
+    let sees_all = is_gateway(principal.as_bytes()) || state.may_read_all_events(principal);
+    let reader = if sees_all { Reader::All } else { Reader::Named(principal.into()) };
+    let events = events.into_iter().filter(|_| state.may_read_feed(principal));
+    events.filter_map(|event| reader.view(event)).map(decoded).collect()
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {

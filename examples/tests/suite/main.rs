@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program.
 
+mod auctions;
 mod ledger;
 mod manual;
 mod market;
