@@ -27,6 +27,7 @@ from ._errors import (
     TooLate,
 )
 from ._feed import AsyncFeed, Feed, FeedEvent
+from ._follow import Update, follow
 from ._native import Connection, connect
 from ._received import (
     Answer,
@@ -76,5 +77,7 @@ __all__ = [
     "TooLate",
     "TooLongAnswer",
     "Unanswered",
+    "Update",
     "connect",
+    "follow",
 ]
