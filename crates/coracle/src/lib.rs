@@ -120,7 +120,7 @@ pub use {client, cluster_client, driver, inspect::directory, memory, os, runtime
 pub use options::{
     backup_configuration::{BackupConfiguration, BackupFlags},
     directory_warning::{directory_warning, unused_options_warning},
-    keys,
+    flags, keys,
     node_configuration::exposed_secret,
     node_options,
     own_name::own_name_warning,
