@@ -26,13 +26,13 @@ use switch::{Attempt, Switch};
 
 wire::counters! {
     pub const COUNTERS;
-    /// The rules of a typed service that are in force on this member.
+    /// The version of a typed service that is in force on this member.
     RULES = 872, "Cluster rules" => "member_rules";
-    /// The highest rules that the programs of all members have; 0 while one is not heard.
+    /// The highest version that the programs of all members have; 0 while one is not heard.
     COMMON = 873, "Cluster common rules" => "member_common_rules";
-    /// For each member, the highest rules of its program; 0 while it is not heard.
+    /// For each member, the highest version in its program; 0 while it is not heard.
     NEWEST = 874, "Cluster newest rules";
-    /// The rules to which an operator asks to switch. Then 0, or negative after a refusal.
+    /// The version to which an operator asks to switch. Then 0, or negative after a refusal.
     CONTROL = 875, "Cluster rules control";
     /// For each limit of a typed service, the value in force on this member.
     LIMITS = 878, "Cluster service limit";
