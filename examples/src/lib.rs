@@ -19,4 +19,3 @@ pub mod hello;
 pub mod market;
 pub mod payments;
 pub mod queue;
-pub mod tickets;

@@ -12,7 +12,6 @@ pub struct Ledger {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub struct Transfer {
     pub from: String,
     pub to: String,
@@ -20,7 +19,6 @@ pub struct Transfer {
 }
 
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Command {
     Deposit(String, u64),
     Withdraw(String, u64),
@@ -29,7 +27,6 @@ pub enum Command {
 }
 
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Query {
     Balance(String),
 }

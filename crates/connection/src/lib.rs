@@ -44,9 +44,7 @@ use std::time::Duration;
 
 pub use blocking::block_on;
 #[doc(inline)]
-pub use cluster_client::{
-    FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy, reports::ReportError,
-};
+pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, reports::ReportError};
 #[doc(inline)]
 pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus};

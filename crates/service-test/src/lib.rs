@@ -31,7 +31,6 @@ mod plan;
 mod problem;
 mod readers;
 mod report;
-mod reviser;
 mod run;
 mod setup;
 mod simulation;

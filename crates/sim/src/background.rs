@@ -317,7 +317,6 @@ pub(crate) struct SimWorkers {
     core: Arc<Mutex<BackgroundCore>>,
     context: JobContext,
     current: CurrentAgent,
-    entropy: Mutex<Rng>,
 }
 
 impl SimWorkers {
@@ -327,10 +326,8 @@ impl SimWorkers {
         files: Arc<dyn Files>,
         (host, process): (HostId, ProcessId),
         current: CurrentAgent,
-        entropy: Rng,
     ) -> Self {
-        let context = JobContext { host, process, files, network };
-        Self { core, context, current, entropy: entropy.into() }
+        Self { core, context: JobContext { host, process, files, network }, current }
     }
 }
 
@@ -347,10 +344,6 @@ pub fn advance_stopwatch(span: Nanos) {
 impl Workers for SimWorkers {
     fn stopwatch(&self) -> Nanos {
         STOPWATCH.get()
-    }
-
-    fn entropy(&self) -> Option<u64> {
-        Some(lock(&self.entropy).next_u64())
     }
 
     fn open(&self) -> Box<dyn Background> {

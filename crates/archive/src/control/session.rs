@@ -122,7 +122,7 @@ impl Session {
         counter: Pending<Counter>,
         client: &Handle,
         now: Now,
-        (timeout, ping_interval): (Nanos, Nanos),
+        timeout: Nanos,
     ) -> Self {
         let stream_id = StreamId(connect.stream_id);
         let pending = client.add_exclusive_publication(&connect.channel, stream_id);
@@ -137,8 +137,7 @@ impl Session {
             listing: None,
             deadline: Some(now.mono + timeout),
             next_attempt: now.mono,
-            // Clients that know no ping complain of one that comes while they connect.
-            next_ping: now.mono + ping_interval,
+            next_ping: now.mono,
             is_rejected: false,
             abort_reason: None,
         }

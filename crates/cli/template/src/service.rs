@@ -15,7 +15,6 @@ pub struct Ledger {
 
 /// What changes the state. Each has an account and an amount.
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Command {
     /// Adds money.
     Deposit(String, u64),
@@ -25,7 +24,6 @@ pub enum Command {
 
 /// What reads the state.
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Query {
     /// The balance of an account.
     Balance(String),
