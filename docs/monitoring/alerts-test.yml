@@ -176,3 +176,14 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="CoracleClockWrong", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{labels: '{instance="stays"}', value: 1}]
+  - name: a gateway is reported if it fails calls, and not if callers make mistakes
+    interval: 1m
+    input_series:
+      - {series: 'coracle_gateway_responses_total{instance="fails",status="200"}', values: 0+90x10}
+      - {series: 'coracle_gateway_responses_total{instance="fails",status="503"}', values: 0+10x10}
+      - {series: 'coracle_gateway_responses_total{instance="sound",status="400"}', values: 0+90x10}
+      - {series: 'coracle_gateway_responses_total{instance="sound",status="503"}', values: 0+1x10}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="CoracleGatewayFailsCalls", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{instance="fails"}', value: 1}]

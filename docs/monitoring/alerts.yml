@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. docs/operating/alerts.md says what to do for each alert.
-# The rules expect the scrape job to be called "coracle", and each cluster to have its own id.
+# The rules expect the scrape jobs to be called "coracle" and "coracle-gateway", and each cluster to
+# have its own id.
 groups:
   - name: coracle
     rules:
@@ -234,6 +235,44 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps refusing a peer"
+      - alert: CoracleGatewayDown
+        expr: up{job="coracle-gateway"} == 0 or coracle_gateway_healthy == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The gateway {{ $labels.instance }} cannot serve its callers"
+      - alert: CoracleGatewayFailsCalls
+        expr: >-
+          sum without (status) (rate(coracle_gateway_responses_total{status=~"5.."}[2m]))
+          > 0.05 * sum without (status) (rate(coracle_gateway_responses_total[2m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gateway {{ $labels.instance }} fails many calls"
+      - alert: CoracleGatewayFull
+        expr: >-
+          coracle_gateway_connections > 0.9 * coracle_gateway_max_connections
+          or coracle_gateway_memory_bytes > 0.9 * coracle_gateway_max_memory_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gateway {{ $labels.instance }} is nearly full"
+      - alert: CoracleGatewayCertificateExpiring
+        expr: coracle_gateway_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of the gateway {{ $labels.instance }} expires soon"
+      - alert: CoracleGatewayFilesInvalid
+        expr: increase(coracle_gateway_failed_reloads_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The gateway {{ $labels.instance }} has refused a change of its files"
+      - alert: CoracleGatewayJwtKeysStale
+        expr: coracle_gateway_jwt_keys_stale == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gateway {{ $labels.instance }} cannot read the keys of the identity provider"
       - alert: CoraclePacketLoss
         expr: rate(coracle_driver_sent_naks_total[5m]) > 10
         for: 10m

@@ -19,3 +19,4 @@ pub mod hello;
 pub mod market;
 pub mod payments;
 pub mod queue;
+pub mod tickets;

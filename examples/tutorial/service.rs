@@ -19,6 +19,7 @@ pub struct Ledger {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Data)]
+#[serde(deny_unknown_fields)]
 pub struct Transfer {
     pub from: String,
     pub to: String,
@@ -26,6 +27,7 @@ pub struct Transfer {
 }
 
 #[derive(Debug, Serialize, Deserialize, Data)]
+#[serde(deny_unknown_fields)]
 pub enum Command {
     Deposit(String, u64),
     Withdraw(String, u64),
@@ -34,6 +36,7 @@ pub enum Command {
 }
 
 #[derive(Debug, Serialize, Deserialize, Data)]
+#[serde(deny_unknown_fields)]
 pub enum Query {
     Balance(String),
 }

@@ -108,6 +108,13 @@ def test_a_late_consumer_learns_the_oldest_number(lab: Lab) -> None:
     assert asyncio.run(read(oldest - 1))[0].number == oldest
     with pytest.raises(coracle.TooLate, match=f"the oldest is number {oldest}$"):
         asyncio.run(read(oldest - 2))
+    with coracle.connect(MEMBERS, read_only=True) as cluster:
+        updates = coracle.follow(cluster, "accounts", after=str(oldest - 2))
+        copy = next(updates)
+        assert copy.is_copy and list(copy.rows) and not copy.events
+        pay(30_001, 30_001)
+        later = next(updates)
+        assert (later.is_copy, len(later.events)) == (False, 1) and later.place != copy.place
 
 
 def test_only_consumers_that_have_seen_lost_events_are_stopped_by_a_restore(lab: Lab) -> None:

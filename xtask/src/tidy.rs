@@ -87,7 +87,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
 }
 
 /// Endings of the names of the files that are checked.
-const ENDINGS: [&str; 17] = [
+const ENDINGS: [&str; 18] = [
     "LICENSE-APACHE",
     "LICENSE-MIT",
     ".rs",
@@ -101,6 +101,7 @@ const ENDINGS: [&str; 17] = [
     ".go",
     ".html",
     ".py",
+    ".sql",
     ".ts",
     ".service",
     ".yaml",

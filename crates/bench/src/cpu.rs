@@ -88,14 +88,33 @@ fn machine_sample(text: &str) -> Option<Sample> {
     Some(Sample { total, busy, stolen, own: 0, cores: cpus.count() as u64 })
 }
 
-/// Sum of a process's user and system time in ticks, from the text of `/proc/ID/stat`; `None` if
-/// the format is unknown.
+/// The ids of this process, its children, their children and so on.
+///
+/// # Errors
+/// `/proc` cannot be read.
+pub(crate) fn family() -> io::Result<impl Iterator<Item = u32>> {
+    let with_parent = |entry: io::Result<std::fs::DirEntry>| {
+        let id: u32 = entry.ok()?.file_name().to_str()?.parse().ok()?;
+        let text = std::fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+        Some((id, text.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.parse::<u32>().ok()?))
+    };
+    let all: Vec<_> = std::fs::read_dir("/proc")?.filter_map(with_parent).collect();
+    let (mut family, mut next) = (vec![std::process::id()], 0);
+    while let Some(&parent) = family.get(next) {
+        family.extend(all.iter().filter(|it| it.1 == parent).map(|it| it.0));
+        next += 1;
+    }
+    Ok(family.into_iter())
+}
+
+/// The user and system time in ticks of a process and of its children that have ended, from the
+/// text of `/proc/ID/stat`; `None` if the format is unknown.
 fn process_ticks(text: &str) -> Option<u64> {
     // The program's name is in brackets, and may itself contain spaces and brackets. Of the words
-    // after the last bracket, counted from 0, word 11 is the user time and word 12 the system time.
+    // after the last bracket, counted from 0, words 11 to 14 are these times.
     let (_, rest) = text.rsplit_once(')')?;
     let mut times = rest.split_ascii_whitespace().skip(11).map(str::parse::<u64>);
-    Some(times.next()?.ok()? + times.next()?.ok()?)
+    (0..4).map(|_| times.next()?.ok()).sum()
 }
 
 #[cfg(test)]
@@ -129,8 +148,8 @@ mod tests {
 
     #[test]
     fn the_name_of_a_process_may_contain_brackets() {
-        let text = "7 (a) b 9 9) S 1 7 7 0 -1 4194560 500 0 3 0 17 25 0 0 20 0 3 0 999";
-        assert_eq!(process_ticks(text), Some(17 + 25));
+        let text = "7 (a) b 9 9) S 1 7 7 0 -1 4194560 500 0 3 0 17 25 1 2 20 0 3 0 999";
+        assert_eq!(process_ticks(text), Some(17 + 25 + 1 + 2));
         assert_eq!(process_ticks("7 (sh) S 1 2"), None);
         assert_eq!(machine_sample("cpu 1 2 3\n"), None);
     }

@@ -23,14 +23,17 @@ mod report;
 mod roles;
 mod shape;
 mod side;
+mod transfers;
 mod udp;
 mod warm_up;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use coracle::cluster_service::ClusteredService;
 use coracle::runtime::config::Setting as _;
 use coracle::runtime::{Nanos, point};
+use coracle::typed::Typed;
 
 use pairs::{BenchConfig, Case, Sides};
 use shape::ClusterShape;
@@ -62,6 +65,8 @@ enum Benchmark {
     Archive(Settings),
     /// A cluster whose members echo what a client sends.
     Cluster(Box<ClusterArguments>),
+    /// A ledger: a typed service with encryption, syncs, snapshots and its history on disk.
+    Transfers(TransferArguments),
     /// The time to add a publication or a recording while there are few, and while there are many.
     Growth(Settings),
     /// One process of a measurement; started by `coracle bench` itself.
@@ -97,6 +102,23 @@ struct ClusterArguments {
 }
 
 #[derive(clap::Args)]
+#[command(mut_arg("seconds", |it| it.default_value("60")))]
+#[command(mut_args(|it| { let hides = FOR_AERON.contains(&it.get_id().as_str()); it.hide(hides) }))]
+struct TransferArguments {
+    #[command(flatten)]
+    settings: Settings,
+    /// Measure PostgreSQL with two standbys too. The directory has initdb, postgres and pgbench.
+    #[arg(long, value_name = "DIRECTORY")]
+    postgres: Option<PathBuf>,
+    /// The number of accounts.
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(2..))]
+    accounts: u32,
+}
+
+/// The settings that `transfers` has no use for.
+const FOR_AERON: [&str; 3] = ["aeron", "aeron_options", "encrypted"];
+
+#[derive(Clone, clap::Args)]
 struct Settings {
     /// Measure Aeron too, from the jar of its release (aeron-all). Needs java and javac.
     #[arg(long, alias = "genuine", value_name = "JAR")]
@@ -104,7 +126,7 @@ struct Settings {
     /// Measure Coracle with encryption too. Its ratios are to Coracle in clear text.
     #[arg(long)]
     encrypted: bool,
-    /// How many times Coracle and Aeron are each measured.
+    /// How many times Coracle and its rival are each measured.
     #[arg(long, default_value_t = 5)]
     pairs: usize,
     /// Length in seconds of the measurements that do not end by themselves.
@@ -151,8 +173,16 @@ pub fn run(arguments: &Arguments, print: Print, create_keys: CreateKeys) -> Resu
         Benchmark::Archive(settings) => measure(settings, &archive::CASES, program),
         Benchmark::Growth(settings) => measure(settings, &growth::CASES, program),
         Benchmark::Cluster(arguments) => measure_cluster(arguments, program),
+        Benchmark::Transfers(arguments) => measure_transfers(arguments, program),
         Benchmark::Role { name, options } => roles::run(name, options),
     }
+}
+
+/// The service with this name that `coracle node` runs for a benchmark.
+#[must_use]
+pub fn service(name: &str) -> Option<Box<dyn ClusteredService>> {
+    (name == transfers::ledger::NAME)
+        .then(|| Box::<Typed<transfers::ledger::Ledger>>::default() as _)
 }
 
 /// Parses the value of `--coracle-option` or `--aeron-option`: NAME=VALUE.
@@ -184,6 +214,24 @@ fn measure_cluster(arguments: &ClusterArguments, program: Program) -> Result<(),
         run_cases(settings, &cluster::defaults::CASES, &config, Sides::CORACLE)?;
     }
     run_cases(settings, cluster::cases(*length, shape), &config, Sides::BOTH)
+}
+
+fn measure_transfers(arguments: &TransferArguments, program: Program) -> Result<(), Failure> {
+    let TransferArguments { settings, postgres, accounts } = arguments;
+    if settings.aeron.is_some() {
+        return Err("--aeron: Aeron has no tables, so it cannot run the ledger".into());
+    }
+    // PostgreSQL's programs run in another directory.
+    let postgres = postgres.as_deref().map(std::path::absolute).transpose()?;
+    if let Some(path) = postgres.as_ref().filter(|it| !it.join("initdb").is_file()) {
+        return Err(
+            format!("--postgres {}: expected a directory with initdb", path.display()).into()
+        );
+    }
+    let (_directories, config) =
+        prepare(&Settings { encrypted: true, ..settings.clone() }, program)?;
+    let mut loads = transfers::LOADS.iter().filter(|it| it.title.contains(&settings.only));
+    loads.try_for_each(|load| transfers::run(&config, load, *accounts, postgres.as_deref()))
 }
 
 /// Runs the cases that the user has selected.

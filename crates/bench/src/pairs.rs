@@ -126,26 +126,26 @@ pub(crate) fn run_pairs(
             Pair {
                 coracle: measure_coracle()?,
                 encrypted: measure_encrypted()?,
-                aeron: measure_aeron()?,
+                rival: measure_aeron()?,
             }
         } else {
             Pair {
-                aeron: measure_aeron()?,
+                rival: measure_aeron()?,
                 encrypted: measure_encrypted()?,
                 coracle: measure_coracle()?,
             }
         };
-        let rows = report::pair_rows(number, &pair, &note);
+        let rows = report::pair_rows(number, &pair, "Aeron", &note);
         (config.print)(format_args!("{rows}{}", warm_ups.take().concat()))?;
         pairs.push(pair);
     }
-    (config.print)(format_args!("{}\n", report::summary(&pairs, columns)))?;
+    (config.print)(format_args!("{}\n", report::summary(&pairs, "Aeron", columns)))?;
     Ok(pairs)
 }
 
 /// Waits until the machine has been quiet for a second (see [`Usage::is_quiet`]), or until
 /// `quiet_timeout` has passed.
-fn wait_for_quiet(quiet_timeout: Nanos) -> Result<(), Failure> {
+pub(crate) fn wait_for_quiet(quiet_timeout: Nanos) -> Result<(), Failure> {
     const SECOND: Nanos = Nanos::from_secs(1);
     let mut left = quiet_timeout;
     while left > Nanos(0) {
@@ -215,8 +215,10 @@ pub(crate) struct Runner<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProcessIndex(usize);
 
+type Nodes = (Vec<ProcessIndex>, Vec<(&'static str, String)>);
+
 impl<'a> Runner<'a> {
-    fn open(config: &'a BenchConfig, side: Side<'a>) -> Result<Self, Failure> {
+    pub(crate) fn open(config: &'a BenchConfig, side: Side<'a>) -> Result<Self, Failure> {
         let warm_up = WarmUp::new(Self::plan(config, side));
         let runner = Self { config, side, processes: Vec::new(), warm_up };
         std::fs::create_dir_all(runner.memory_directory())?;
@@ -322,11 +324,35 @@ impl<'a> Runner<'a> {
         Ok(ProcessIndex(self.processes.len() - 1))
     }
 
-    /// Starts `coracle node` with these flags, and with the user's options for Coracle.
+    /// Starts a cluster of `coracle node` with these further flags. Returns the members, and the
+    /// options with which a role connects to them.
     ///
     /// # Errors
-    /// The process cannot be started.
-    pub(crate) fn start_node(&mut self, flags: &Options) -> Result<ProcessIndex, Failure> {
+    /// A process cannot be started.
+    pub(crate) fn start_nodes(&mut self, flags: &Options) -> Result<Nodes, Failure> {
+        let count = self.config.shape.members;
+        let hosts = vec!["127.0.0.1"; count as usize].join(",");
+        // Seven members need 700 ports. All are below Linux's range of ephemeral ports.
+        let base_port = (20_000 + std::process::id() % 18 * 700).to_string();
+        let mut members = Vec::new();
+        for member in 0..count {
+            let path = |it: PathBuf| it.join(format!("node{member}")).display().to_string();
+            let places = [
+                ("--directory", path(self.disk_directory())),
+                // The default is in shared memory too, but would stay there after a kill.
+                ("--aeron-directory", path(self.memory_directory())),
+                ("--member-id", member.to_string()),
+                ("--hosts", hosts.clone()),
+                ("--base-port", base_port.clone()),
+            ];
+            members.push(self.start_node(&[&places, flags].concat())?);
+        }
+        let directory = self.memory_directory().display().to_string();
+        Ok((members, vec![("hosts", hosts), ("base-port", base_port), ("dir", directory)]))
+    }
+
+    /// Starts `coracle node` with these flags, and with the user's options for Coracle.
+    fn start_node(&mut self, flags: &Options) -> Result<ProcessIndex, Failure> {
         let key = self.key_file(flags).map(|key| format!("--key-file={key}"));
         let flags = flags.iter().map(|(flag, value)| format!("{flag}={value}"));
         let overrides = self.config.coracle_options.iter();

@@ -133,7 +133,7 @@ fn is_stable(rate: u32, values: &[f64]) -> bool {
 
 fn medians(rate: u32, pairs: &[Pair]) -> Vec<RateResult> {
     let coracle: Vec<&Run> = pairs.iter().filter_map(|pair| pair.coracle.as_ref()).collect();
-    let aeron: Vec<&Run> = pairs.iter().filter_map(|pair| pair.aeron.as_ref()).collect();
+    let aeron: Vec<&Run> = pairs.iter().filter_map(|pair| pair.rival.as_ref()).collect();
     let result = |(side, runs): (&'static str, Vec<&Run>)| {
         report::median_values(&runs).map(|values| RateResult { side, rate, values })
     };

@@ -21,7 +21,7 @@ pub(crate) struct Column {
     pub(crate) better: Better,
 }
 
-/// Result of one run, with Coracle or with Aeron.
+/// Result of one run, with Coracle or with its rival.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Run {
     /// One value for each column.
@@ -30,30 +30,30 @@ pub(crate) struct Run {
     pub(crate) usage: Usage,
 }
 
-/// One run of Coracle and one of Aeron. A run is `None` if its side is not measured.
+/// One run of Coracle and one of its rival. A run is `None` if its side is not measured.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Pair {
     pub(crate) coracle: Option<Run>,
     pub(crate) encrypted: Option<Run>,
-    pub(crate) aeron: Option<Run>,
+    pub(crate) rival: Option<Run>,
 }
 
 impl Pair {
-    /// How many times better Coracle is than Aeron, for each column; `None` if a run is missing. A
-    /// ratio above 1 means that Coracle is better, also in columns where lower values are better.
+    /// How many times better Coracle is than its rival, for each column; `None` if a run is
+    /// missing. A ratio above 1 means that Coracle is better, also where lower values are better.
     fn ratios(&self, columns: &[Column]) -> Option<Vec<f64>> {
-        let (coracle, aeron) = (self.coracle.as_ref()?, self.aeron.as_ref()?);
-        let both = coracle.values.iter().zip(&aeron.values);
-        let ratio = |(column, (coracle, aeron)): (&Column, (&f64, &f64))| match column.better {
-            Better::More => coracle / aeron,
-            Better::Less => aeron / coracle,
+        let (coracle, rival) = (self.coracle.as_ref()?, self.rival.as_ref()?);
+        let both = coracle.values.iter().zip(&rival.values);
+        let ratio = |(column, (coracle, rival)): (&Column, (&f64, &f64))| match column.better {
+            Better::More => coracle / rival,
+            Better::Less => rival / coracle,
         };
         Some(columns.iter().zip(both).map(ratio).collect())
     }
 
     /// Whether there was little other load in all runs: see [`Usage::is_quiet`].
     fn is_quiet(&self) -> bool {
-        [&self.coracle, &self.encrypted, &self.aeron]
+        [&self.coracle, &self.encrypted, &self.rival]
             .into_iter()
             .flatten()
             .all(|run| run.usage.is_quiet())
@@ -71,10 +71,15 @@ pub(crate) fn header(columns: &[Column]) -> String {
 }
 
 /// The rows of the pair with this number. Each row ends with the text that `note` returns for it.
-pub(crate) fn pair_rows(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'static str) -> String {
+pub(crate) fn pair_rows(
+    number: usize,
+    pair: &Pair,
+    rival: &str,
+    note: impl Fn(&Run) -> &'static str,
+) -> String {
     let mut text = String::new();
     for (name, run) in
-        [("Coracle", &pair.coracle), ("encrypted", &pair.encrypted), ("Aeron", &pair.aeron)]
+        [("Coracle", &pair.coracle), ("encrypted", &pair.encrypted), (rival, &pair.rival)]
     {
         let Some(run) = run else { continue };
         let Run { values, usage } = run;
@@ -89,25 +94,25 @@ pub(crate) fn pair_rows(number: usize, pair: &Pair, note: impl Fn(&Run) -> &'sta
 
 /// Medians and ratios of all pairs. A pair is noisy if other load disturbed one of its runs, and
 /// quiet otherwise. If there are pairs of both kinds, a second section covers only the quiet ones.
-pub(crate) fn summary(pairs: &[Pair], columns: &[Column]) -> String {
+pub(crate) fn summary(pairs: &[Pair], rival: &str, columns: &[Column]) -> String {
     let quiet: Vec<Pair> = pairs.iter().filter(|pair| pair.is_quiet()).cloned().collect();
     let mut text = format!("median of all pairs ({})\n", pairs.len());
-    append_medians(&mut text, pairs, columns);
+    append_medians(&mut text, pairs, rival, columns);
     if quiet.is_empty() {
         text += "no pair was quiet: other load used more than 0.20 cores in each\n";
     } else if quiet.len() < pairs.len() {
         let _ = writeln!(text, "median of the quiet pairs ({})", quiet.len());
-        append_medians(&mut text, &quiet, columns);
+        append_medians(&mut text, &quiet, rival, columns);
     }
     text
 }
 
-/// Appends the median values of Coracle and of Aeron, and the median, lowest and highest ratio.
-fn append_medians(text: &mut String, pairs: &[Pair], columns: &[Column]) {
+/// Appends the median values of both sides, and the median, lowest and highest ratio.
+fn append_medians(text: &mut String, pairs: &[Pair], rival_name: &str, columns: &[Column]) {
     let coracle_runs = pairs.iter().filter_map(|pair| pair.coracle.as_ref());
     let coracle: Vec<&[f64]> = coracle_runs.map(|run| run.values.as_slice()).collect();
-    let aeron_runs = pairs.iter().filter_map(|pair| pair.aeron.as_ref());
-    let aeron: Vec<&[f64]> = aeron_runs.map(|run| run.values.as_slice()).collect();
+    let rival_runs = pairs.iter().filter_map(|pair| pair.rival.as_ref());
+    let rival: Vec<&[f64]> = rival_runs.map(|run| run.values.as_slice()).collect();
     let ratios: Vec<Vec<f64>> = pairs.iter().filter_map(|pair| pair.ratios(columns)).collect();
     let ratios: Vec<&[f64]> = ratios.iter().map(Vec::as_slice).collect();
     let mut line = |name: &str, runs: &[&[f64]], statistic: fn(&[f64]) -> f64| {
@@ -122,7 +127,7 @@ fn append_medians(text: &mut String, pairs: &[Pair], columns: &[Column]) {
         }
     };
     line("    Coracle", &coracle, median);
-    line("    Aeron", &aeron, median);
+    line(&format!("    {rival_name}"), &rival, median);
     line("    ratio", &ratios, median);
     line("    lowest ratio", &ratios, |sorted| sorted.first().copied().unwrap_or(f64::NAN));
     line("    highest ratio", &ratios, |sorted| sorted.last().copied().unwrap_or(f64::NAN));
@@ -185,16 +190,16 @@ mod tests {
         Run { values: vec![rate, time], usage: Usage { own: 1.5, others, stolen: 0.0 } }
     }
 
-    fn pair_of_runs(coracle: (f64, f64), aeron: (f64, f64), others: f64) -> Pair {
-        let (coracle, aeron) = (run(coracle.0, coracle.1, 0.0), run(aeron.0, aeron.1, others));
-        Pair { encrypted: None, coracle: Some(coracle), aeron: Some(aeron) }
+    fn pair_of_runs(coracle: (f64, f64), rival: (f64, f64), others: f64) -> Pair {
+        let (coracle, rival) = (run(coracle.0, coracle.1, 0.0), run(rival.0, rival.1, others));
+        Pair { encrypted: None, coracle: Some(coracle), rival: Some(rival) }
     }
 
     #[test]
     fn a_ratio_above_one_means_that_coracle_is_better() {
         let pair = pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.0);
         assert_eq!(pair.ratios(COLUMNS), Some(vec![1.5, 4.0]));
-        assert_eq!(Pair { aeron: None, ..pair }.ratios(COLUMNS), None);
+        assert_eq!(Pair { rival: None, ..pair }.ratios(COLUMNS), None);
     }
 
     #[test]
@@ -207,7 +212,7 @@ mod tests {
     #[test]
     fn a_pair_is_printed_as_two_rows_with_the_load_of_other_processes() {
         let note = |run: &Run| if run.values[0] < 25.0 { " !" } else { "" };
-        let text = pair_rows(2, &pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.5), note);
+        let text = pair_rows(2, &pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.5), "Aeron", note);
         assert_eq!(
             header(COLUMNS) + &text,
             "pair                  M msgs/s      p50 us   cores: own  others  stolen\n\
@@ -220,7 +225,7 @@ mod tests {
     fn a_summary_lists_quiet_pairs_separately() {
         let noisy = pair_of_runs((10.0, 1.0), (20.0, 1.0), 0.5);
         let pairs = [pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.0), noisy.clone(), noisy.clone()];
-        let text = summary(&pairs, COLUMNS);
+        let text = summary(&pairs, "Aeron", COLUMNS);
         // The values of both columns, the last column first.
         let values = |line: &str| -> Vec<String> {
             line.split_ascii_whitespace().rev().take(2).map(str::to_string).collect()
@@ -233,9 +238,9 @@ mod tests {
         assert_eq!(values(lines[5]), ["4.00", "1.50"]);
         assert_eq!(lines[6], "median of the quiet pairs (1)");
         assert_eq!(values(lines[9]), ["4.00", "1.50"]);
-        assert!(summary(&[noisy], COLUMNS).ends_with("0.20 cores in each\n"));
-        let alone = Pair { encrypted: None, coracle: Some(run(1.0, 2.0, 0.0)), aeron: None };
-        assert_eq!(summary(&[alone], COLUMNS).lines().count(), 2);
+        assert!(summary(&[noisy], "Aeron", COLUMNS).ends_with("0.20 cores in each\n"));
+        let alone = Pair { encrypted: None, coracle: Some(run(1.0, 2.0, 0.0)), rival: None };
+        assert_eq!(summary(&[alone], "Aeron", COLUMNS).lines().count(), 2);
     }
 
     #[test]
@@ -243,8 +248,8 @@ mod tests {
         let pair_of_aeron =
             Pair { encrypted: None, coracle: None, ..pair_of_runs((1.0, 1.0), (20.0, 8.0), 0.0) };
         assert_eq!(pair_of_aeron.ratios(COLUMNS), None);
-        assert_eq!(pair_rows(1, &pair_of_aeron, |_| "").lines().count(), 1);
-        let text = summary(&[pair_of_aeron], COLUMNS);
+        assert_eq!(pair_rows(1, &pair_of_aeron, "Aeron", |_| "").lines().count(), 1);
+        let text = summary(&[pair_of_aeron], "Aeron", COLUMNS);
         assert!(text.lines().count() == 2 && text.contains("Aeron"), "{text}");
     }
 

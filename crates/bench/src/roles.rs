@@ -1,9 +1,9 @@
 //! The processes of a benchmark, each with one role, as Coracle implements them.
 //!
-//! `bench/java/Bench*.java` implements the same roles with Aeron, except for five. The roles
+//! `bench/java/Bench*.java` implements the same roles with Aeron, except for six. The roles
 //! `add-publications` and `add-recordings` always use Coracle's client, even if the driver and the
 //! archive are Aeron's. `publish-batches` is missing because Aeron cannot publish batches, and
-//! `requests` and `idle-connections` because it has nothing like `ClusterConnection`.
+//! `requests`, `transfers` and `idle-connections` because it has nothing like `ClusterConnection`.
 //!
 //! A role reports to its parent process with some of these lines:
 //!
@@ -19,6 +19,7 @@ mod archive;
 mod cluster;
 mod connection;
 mod growth;
+mod transfers;
 mod transport;
 
 use std::collections::BTreeMap;
@@ -78,6 +79,7 @@ fn run_role(name: &str, options: &[String]) -> Result<(), Failure> {
         "load" => cluster::load(&options),
         "load-at-rate" => cluster::load_at_rate(&options),
         "requests" => connection::requests(&options),
+        "transfers" => transfers::transfers(&options),
         "idle-connections" => connection::idle_connections(&options),
         "first-echo" => cluster::first_echo(&options),
         "outage" => cluster::outage(&options),

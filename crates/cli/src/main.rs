@@ -58,6 +58,8 @@ enum Command {
     Gateway(Box<run::gateway::Arguments>),
     /// Print the events that a service has emitted, as lines of JSON.
     Feed(inspect::feed::Arguments),
+    /// Print rows of a table of a running typed service, as lines of JSON.
+    Rows(inspect::rows::Arguments),
     /// Print the state of a member, an archive or a driver: role, leader, positions and errors.
     Describe(inspect::describe::Arguments),
     /// Ask the leader to take a snapshot, on its host or with --key-file.
@@ -155,6 +157,7 @@ fn main() -> ExitCode {
         Command::Standby(arguments) => run::node::run_standby(*arguments),
         Command::Gateway(arguments) => run::gateway::run(*arguments),
         Command::Feed(arguments) => inspect::feed::run(arguments),
+        Command::Rows(arguments) => inspect::rows::run(&arguments),
         Command::Describe(arguments) => inspect::describe::run(&arguments),
         Command::Snapshot(arguments) => control::snapshot(&arguments),
         Command::Suspend(arguments) => control::run(&arguments, Request::Suspend),

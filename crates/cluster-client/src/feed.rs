@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use wire::cluster::feed::{FeedPage, FeedRead, MAGIC, Mark, PageStatus, Start};
+use wire::cluster::private_events::take_selected;
 use wire::message::Message as _;
 
 use crate::connect::encode;
@@ -22,7 +23,7 @@ pub struct FeedPlace {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FeedEvent<T = Vec<u8>> {
-    /// Counts from 1, without gaps.
+    /// Counts from 1. Only the events that are not for this consumer leave gaps.
     pub number: u64,
     /// Continue from here once the event is processed.
     pub place: FeedPlace,
@@ -55,6 +56,15 @@ pub enum FeedError {
     InvalidAnswer,
     #[error("place {0:?}: expected a number, a place such as 42-9f03c1aa, oldest or newest")]
     InvalidPlace(String),
+    #[error(
+        "no member has the copy of the tables any more: its member has restarted, the version of \
+         the service has changed, or a minute has passed without a read; begin a new copy"
+    )]
+    CopyLost,
+    #[error(
+        "the member has not sent rows: its service is not typed, or it runs an earlier Coracle"
+    )]
+    NoTables,
 }
 
 impl FeedPlace {
@@ -91,7 +101,9 @@ impl FeedPlace {
             FeedPage::decode(answer).map_err(|_| FeedError::InvalidAnswer)?;
         let (mut mark, mut events) = (Mark { number, checksum, time }, Vec::new());
         let [after, before, newest] = [self.number, number, newest].map(i64::unsigned_abs);
-        match (status, self.start) {
+        let is_selected = status == PageStatus::SELECTED;
+        let has_events = is_selected || status == PageStatus::SEES_ALL;
+        match (if has_events { PageStatus::Events } else { status }, self.start) {
             (PageStatus::Missing, _) => {
                 return Err(FeedError::TooLate { after, oldest: before + 1 });
             }
@@ -106,7 +118,13 @@ impl FeedPlace {
             _ => return Err(FeedError::InvalidAnswer),
         }
         while !bytes.is_empty() {
-            let payload = mark.take(&mut bytes).ok_or(FeedError::InvalidAnswer)?.to_vec();
+            let payload = match is_selected {
+                true => take_selected(&mut mark, &mut bytes),
+                false => mark.take(&mut bytes).map(Some),
+            };
+            let Some(payload) = payload.ok_or(FeedError::InvalidAnswer)?.map(Vec::from) else {
+                continue;
+            };
             let (number, place) = (mark.number.unsigned_abs(), Self::at(mark));
             events.push(FeedEvent { number, place, time: mark.time, payload });
         }
@@ -114,7 +132,9 @@ impl FeedPlace {
         Ok(events)
     }
 
-    const fn at(Mark { number, checksum, .. }: Mark) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn at(Mark { number, checksum, .. }: Mark) -> Self {
         Self { start: Start::Place, number, checksum }
     }
 }

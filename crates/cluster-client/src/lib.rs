@@ -40,6 +40,7 @@ pub mod reports;
 mod session;
 #[doc(hidden)]
 pub mod session_loop;
+mod table_copy;
 mod transport;
 
 pub use client::ClusterClient;
@@ -54,6 +55,7 @@ pub use ingress_claim::IngressClaim;
 pub use kept_session::{KeptSession, SnapshotAnswer};
 pub use numbered::SubmitError;
 pub use query::{QueryAnswer, QueryClient, QueryFailure, QueryOptions};
+pub use table_copy::TableCopy;
 pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;
 pub use wire::cluster::identity::LogIdentity;

@@ -31,6 +31,8 @@ pub use state::{deduplication, outbox};
 pub use tools::{replay, testing, trace};
 
 pub use cluster::{Cluster, EventTooLong, SendError};
+#[doc(hidden)]
+pub use cluster_client::FeedPlace;
 pub use container::config::Config;
 pub use container::mark::MarkFileError;
 pub use container::service_client::ServiceClient;

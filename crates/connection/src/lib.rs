@@ -44,7 +44,9 @@ use std::time::Duration;
 
 pub use blocking::block_on;
 #[doc(inline)]
-pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, reports::ReportError};
+pub use cluster_client::{
+    FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy, reports::ReportError,
+};
 #[doc(inline)]
 pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus};

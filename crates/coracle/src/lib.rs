@@ -85,7 +85,7 @@ pub mod typed;
 pub use blocking::cluster_session::{ClusterSession, ClusterSessionError};
 pub use blocking::wait::Wait;
 #[doc(inline)]
-pub use cluster_client::{FeedError, FeedEvent, FeedPlace};
+pub use cluster_client::{FeedError, FeedEvent, FeedPlace, TableCopy};
 #[doc(inline)]
 pub use connection;
 #[doc(inline)]
@@ -120,7 +120,7 @@ pub use {client, cluster_client, driver, inspect::directory, memory, os, runtime
 pub use options::{
     backup_configuration::{BackupConfiguration, BackupFlags},
     directory_warning::{directory_warning, unused_options_warning},
-    keys,
+    flags, keys,
     node_configuration::exposed_secret,
     node_options,
     own_name::own_name_warning,

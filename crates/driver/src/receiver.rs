@@ -11,6 +11,7 @@ pub(crate) mod endpoint;
 pub(crate) mod feedback_delay;
 pub(crate) mod image;
 pub(crate) mod images;
+pub(crate) mod link;
 pub(crate) mod loss;
 pub(crate) mod loss_generator;
 mod nak_backoff;

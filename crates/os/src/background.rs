@@ -54,6 +54,11 @@ impl Workers for OsWorkers {
         crate::clock::now_mono()
     }
 
+    fn entropy(&self) -> Option<u64> {
+        let mut bytes = [0; 8];
+        getrandom::getrandom(&mut bytes).ok().map(|()| u64::from_le_bytes(bytes))
+    }
+
     fn open(&self) -> Box<dyn Background> {
         let (outcome_sender, outcomes) = channel();
         let (files, network) = (Arc::clone(&self.files), self.network.clone());

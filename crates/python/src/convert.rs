@@ -80,9 +80,8 @@ pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
         ConnectionError::AnswerTimeout { .. } => "AnswerTimeout",
         ConnectionError::Forgotten => "Forgotten",
         ConnectionError::Closed => "Closed",
-        ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => {
-            "QueryRefused"
-        }
+        ConnectionError::QueriesUnsupported => "QueriesUnsupported",
+        ConnectionError::QueryRefused { .. } => "QueryRefused",
         ConnectionError::QueryTimeout { .. } => "QueryTimeout",
         ConnectionError::Feed(FeedError::TooLate { .. }) => "TooLate",
         ConnectionError::Feed(FeedError::OtherHistory { .. }) => "OtherHistory",

@@ -166,4 +166,10 @@ pub trait Workers: Send + Sync {
     fn stopwatch(&self) -> crate::Nanos {
         crate::Nanos(0)
     }
+
+    /// A number that nobody can predict, unlike those of a seed. By default there is none.
+    #[doc(hidden)]
+    fn entropy(&self) -> Option<u64> {
+        None
+    }
 }

@@ -6,7 +6,7 @@
 //! event. If the two differ, the changed condition is the cause. The difference is found even if
 //! none of the faults that were injected in the run revealed it.
 
-use cluster_service::{Query, Role, SendError};
+use cluster_service::{Role, SendError};
 use runtime::{EpochNanos, Nanos, Now};
 
 use crate::answers;
@@ -134,8 +134,8 @@ fn observe(
     offline.with_cluster(entry, |instance, cluster| {
         let mut observation = instance.on_event(cluster, &entry.event)?;
         observation.state = reads_state.then(|| instance.state(cluster)).transpose()?;
-        for (query, _) in &entry.queries {
-            observation.answers.push(instance.query(&Query::new(query))?.unwrap_or_default());
+        for answered in &entry.queries {
+            observation.answers.push(instance.query(&answered.query())?.unwrap_or_default());
         }
         Ok(observation)
     })

@@ -5,9 +5,10 @@
 use std::sync::Arc;
 
 use client::Handle;
+use cluster_client::FeedPlace;
 use cluster_service::cluster::Event;
 use cluster_service::trace::{LogEvent, Output};
-use cluster_service::{Cluster, ClusterSessionId, SendError, Timeline};
+use cluster_service::{Cluster, ClusterSessionId, Query, SendError, Timeline};
 use wire::position::{Position, StreamId};
 
 use crate::instance::Observation;
@@ -27,8 +28,22 @@ pub(crate) struct Entry {
     /// The response channel and stream of each session, in the same order.
     pub(crate) channels: Vec<(String, StreamId)>,
     pub(crate) longest_message: usize,
-    /// The queries that members have answered after this event, with the answers.
-    pub(crate) queries: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The queries that members have answered after this event.
+    pub(crate) queries: Vec<AnsweredQuery>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct AnsweredQuery {
+    pub(crate) message: Vec<u8>,
+    pub(crate) principal: Vec<u8>,
+    pub(crate) moment: (i64, FeedPlace),
+    pub(crate) answer: Vec<u8>,
+}
+
+impl AnsweredQuery {
+    pub(crate) fn query(&self) -> Query<'_> {
+        Query::new(&self.message).with_principal(&self.principal).at(self.moment.0, self.moment.1)
+    }
 }
 
 impl Entry {
@@ -100,10 +115,15 @@ impl History {
         }
     }
 
-    pub(crate) fn on_query(&mut self, member: usize, query: &[u8], answer: &[u8]) {
+    pub(crate) fn on_query(&mut self, member: usize, query: &Query<'_>, answer: &[u8]) {
         let index = self.members[member].and_then(|it| it.executed.checked_sub(1));
         if let Some(entry) = index.and_then(|it| self.log.get_mut(it)) {
-            entry.queries.push((query.to_vec(), answer.to_vec()));
+            entry.queries.push(AnsweredQuery {
+                message: query.message().to_vec(),
+                principal: query.principal().to_vec(),
+                moment: (query.arrival_ms(), query.feed_place()),
+                answer: answer.to_vec(),
+            });
         }
     }
 

@@ -31,6 +31,7 @@ mod plan;
 mod problem;
 mod readers;
 mod report;
+mod reviser;
 mod run;
 mod setup;
 mod simulation;

@@ -94,7 +94,7 @@ impl ClusteredService for MemberService {
         let history = &mut *lock(&self.history);
         let result = self.instance.query(query).map_err(|problem| history.report(problem));
         let bytes = result.unwrap_or(Err(QueryError::Unsupported))?;
-        history.on_query(self.member, query.message(), &bytes);
+        history.on_query(self.member, query, &bytes);
         answer.extend(bytes);
         Ok(())
     }

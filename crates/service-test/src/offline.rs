@@ -158,7 +158,7 @@ impl Comparer {
             ]);
         }
         if let Some(index) = one.answers.iter().zip(&two.answers).position(|(a, b)| a != b) {
-            let query = Payload::Query(&entry.queries[index].0).text(service);
+            let query = Payload::Query(&entry.queries[index].message).text(service);
             let answers = [one, two].map(|it| Payload::Answer(&it.answers[index]).text(service));
             return Some(answers.map(|it| vec![format!("then answers the query {query}: {it}")]));
         }

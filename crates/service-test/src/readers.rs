@@ -6,6 +6,7 @@ use cluster_client::reports::{ReportEvent, ReportReceiver};
 use cluster_client::{QueryClient, QueryFailure};
 use cluster_service::trace::Payload;
 use runtime::{Now, Work};
+use wire::numbered::envelope::Envelope;
 
 use crate::clients::Mailbox;
 use crate::history::History;
@@ -46,7 +47,11 @@ impl Queries {
             };
             history.query_count += 1;
             let entries = history.log[committed.saturating_sub(1)..].iter();
-            if !entries.flat_map(|it| &it.queries).any(|it| it.0 == query && it.1 == answer) {
+            let Envelope { caller, payload, .. } = Envelope::open(&query);
+            let mut known = entries.flat_map(|it| &it.queries);
+            if !known
+                .any(|it| it.principal == caller && it.message == payload && it.answer == answer)
+            {
                 let text = Payload::Query(&query).text(history.comparer.formatter());
                 let problem = Problem::new(FailureKind::Cluster, "a query is not linearizable")
                     .with_lines("a client", vec![format!("gets an outdated answer to {text}")])

@@ -22,6 +22,7 @@ use crate::panics;
 use crate::plan::{Action, Fault, PlanStep};
 use crate::problem::{FailureKind, Problem};
 use crate::report::Summary;
+use crate::reviser::Reviser;
 use crate::setup::Setup;
 
 /// Simulated time within which the cluster has to recover from a fault, or to answer a request.
@@ -63,10 +64,14 @@ pub(crate) fn run(
         let result = panics::catch(|| {
             setup.consumer.iter().for_each(|it| (it.check)(&*last.service, &reports));
             setup.feed_check.iter().for_each(|check| check(&*last.service, &history.emitted()));
+            setup.end_checks.iter().for_each(|check| check(&*last.service, history));
         });
         result.map_err(|panic| {
-            Problem::new(FailureKind::Invariant, "reports or events fail the check of the test")
-                .with_lines("the check", vec![panic])
+            Problem::new(
+                FailureKind::Invariant,
+                "reports, events or queries fail the check of the test",
+            )
+            .with_lines("the check", vec![panic])
         })?;
     }
     (summary.queries, summary.reports) = (history.query_count, reports.len() as u64);
@@ -100,13 +105,24 @@ enum FaultPhase {
 impl Run {
     fn execute(&mut self, plan: &[PlanStep], idle_time: Nanos) -> Result<(), Problem> {
         self.await_recovery()?;
+        let (setup, history) = (Arc::clone(&self.nodes.setup), Arc::clone(&self.nodes.history));
+        let mut reviser = Reviser::default();
         for step in plan {
             self.advance(step.delay)?;
             match &step.action {
                 Action::Send { client, payload } => {
-                    lock(&self.nodes.mailboxes)[*client].unsent.push_back(payload.clone());
+                    let message = reviser.revise(
+                        setup.command_revision.as_ref(),
+                        payload,
+                        &lock(&history),
+                    )?;
+                    lock(&self.nodes.mailboxes)[*client].unsent.push_back(message);
                 }
-                Action::Query(query) => lock(&self.nodes.mailboxes)[0].queries.push(query.clone()),
+                Action::Query(query) => {
+                    let query =
+                        reviser.revise(setup.query_revision.as_ref(), query, &lock(&history))?;
+                    lock(&self.nodes.mailboxes)[0].queries.push(query);
+                }
                 Action::Install { member, is_new } => self.install(*member, *is_new)?,
                 Action::Inject(fault) => {
                     let leader = self.await_recovery()?;

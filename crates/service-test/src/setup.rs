@@ -10,6 +10,7 @@ use runtime::Nanos;
 use runtime::random::Rng;
 
 use crate::answers::Request;
+use crate::history::History;
 use crate::plan::Fault;
 use crate::state::StateValue;
 
@@ -24,6 +25,10 @@ pub(crate) type Factory<T> = Arc<dyn Fn() -> T + Send + Sync>;
 pub(crate) type Reader<T> = Arc<dyn Fn(&dyn Any) -> T + Send + Sync>;
 /// Returns the next message of a client.
 pub(crate) type Generator = Box<dyn FnMut(&mut Rng) -> Vec<u8>>;
+/// Gets the service and a message that is due, and returns the message to send.
+pub(crate) type Revision = Arc<dyn Fn(&dyn AnyService, &[u8]) -> Vec<u8> + Send + Sync>;
+/// Gets the service and the history at the end of a run.
+pub(crate) type EndCheck = Arc<dyn Fn(&dyn AnyService, &History) + Send + Sync>;
 /// Executes a request, and returns the expected answer.
 pub(crate) type Model = Box<dyn FnMut(&Request<'_>) -> Vec<u8>>;
 
@@ -33,6 +38,9 @@ pub(crate) struct Setup {
     pub(crate) service: Factory<Box<dyn AnyService>>,
     pub(crate) generator: Option<Factory<Generator>>,
     pub(crate) queries: Option<Factory<Generator>>,
+    pub(crate) command_revision: Option<Revision>,
+    pub(crate) query_revision: Option<Revision>,
+    pub(crate) end_checks: Vec<EndCheck>,
     pub(crate) consumer: Option<Consumer>,
     pub(crate) feed_check: Option<FeedCheck>,
     /// The old program, and the rules of the new one.

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use runtime::random::Rng;
 use typed::{Codec, Data, Events, Reports, Service, Typed};
+use wire::cluster::private_events::PrivateEvent;
+use wire::numbered::envelope::Envelope;
 
 use crate::Simulation;
-use crate::setup::Consumer;
+use crate::setup::{Consumer, Revision};
 use crate::simulation::downcast;
 
 impl Simulation<()> {
@@ -33,13 +35,78 @@ impl<S: Service> Simulation<Typed<S>> {
         self.query_messages(move |random| encoded(&next(random)))
     }
 
+    /// Like [`Simulation::commands`]. `next` also returns the principal that sends the command.
+    pub fn commands_as<P: AsRef<str>>(
+        self,
+        mut next: impl FnMut(&mut Rng) -> (P, S::Command) + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.messages(move |random| encoded_as(next(random)))
+    }
+
+    /// Like [`Simulation::queries`]. `next` also returns the principal that sends the query.
+    pub fn queries_as<P: AsRef<str>>(
+        self,
+        mut next: impl FnMut(&mut Rng) -> (P, S::Query) + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.query_messages(move |random| encoded_as(next(random)))
+    }
+
+    /// Lets `revise` change each command and its principal just before a client sends it. It gets
+    /// the state after all committed commands, and so can fill in an id that the service has made.
+    pub fn revise_commands(
+        mut self,
+        revise: impl Fn(&S, &mut String, &mut S::Command) + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.command_revision = Some(revision(revise));
+        self
+    }
+
+    /// Like [`Simulation::revise_commands`], for queries.
+    pub fn revise_queries(
+        mut self,
+        revise: impl Fn(&S, &mut String, &mut S::Query) + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.query_revision = Some(revision(revise));
+        self
+    }
+
+    /// Calls `check` with the principal, the query and the answer of each query, at the end of each
+    /// run. Leaves out those that have other types, as before an upgrade.
+    pub fn query_answers(
+        mut self,
+        check: impl Fn(&str, S::Query, S::Answer) + Send + Sync + 'static,
+    ) -> Self {
+        self.setup.end_checks.push(Arc::new(move |_, history| {
+            for it in history.log.iter().flat_map(|entry| &entry.queries) {
+                if let (Ok(query), Ok(answer)) =
+                    (typed::decode(&it.message), typed::decode(&it.answer))
+                {
+                    check(&String::from_utf8_lossy(&it.principal), query, answer);
+                }
+            }
+        }));
+        self
+    }
+
     /// Like [`Simulation::model`].
     pub fn answers<M: Clone + Send + Sync + 'static>(
         self,
         initial: M,
         execute: impl Fn(&mut M, S::Command) -> S::Answer + Send + Sync + 'static,
     ) -> Self {
-        self.model(initial, move |model, it| encoded(&execute(model, decoded(it.payload))))
+        self.answers_as(initial, move |model, _, command| execute(model, command))
+    }
+
+    /// Like [`Simulation::answers`]. `execute` also gets the principal of the command.
+    pub fn answers_as<M: Clone + Send + Sync + 'static>(
+        self,
+        initial: M,
+        execute: impl Fn(&mut M, &str, S::Command) -> S::Answer + Send + Sync + 'static,
+    ) -> Self {
+        self.model(initial, move |model, request| {
+            let Envelope { caller, payload, .. } = Envelope::open(request.payload);
+            encoded(&execute(model, &String::from_utf8_lossy(caller), decoded(payload)))
+        })
     }
 
     /// Like [`Simulation::invariant`], while the rules of `S` are in force.
@@ -76,9 +143,31 @@ impl<S: Service> Simulation<Typed<S>> {
     {
         self.feed(move |service, events| {
             if let Some(state) = service.state() {
-                check(state, events.iter().map(|it| decoded(it)).collect());
+                check(
+                    state,
+                    events.iter().map(|it| decoded(PrivateEvent::payload_of(it))).collect(),
+                );
             }
         })
+    }
+
+    /// Like [`Simulation::events`], with only those that this principal gets from the feed. A
+    /// simulation may have several of these checks.
+    pub fn events_for(
+        mut self,
+        principal: &str,
+        check: impl Fn(&S, Vec<S::Event>) + Send + Sync + 'static,
+    ) -> Self
+    where
+        S: Events,
+    {
+        let principal = principal.to_string();
+        self.setup.end_checks.push(Arc::new(move |service, history| {
+            if let Some(state) = downcast::<Typed<S>>(service).state() {
+                check(state, typed::events_for(state, &principal, history.emitted()));
+            }
+        }));
+        self
     }
 
     /// Begins each run with the program of `Old`. Between the faults, the members get the new one
@@ -89,8 +178,28 @@ impl<S: Service> Simulation<Typed<S>> {
     }
 }
 
+fn revision<S: Service, T: Data>(
+    revise: impl Fn(&S, &mut String, &mut T) + Send + Sync + 'static,
+) -> Revision {
+    Arc::new(move |service, message| {
+        let Some(state) = downcast::<Typed<S>>(service).state() else { return message.to_vec() };
+        let Envelope { caller, payload, .. } = Envelope::open(message);
+        let (mut principal, mut value) = (String::from_utf8_lossy(caller).into(), decoded(payload));
+        revise(state, &mut principal, &mut value);
+        if principal.is_empty() { encoded(&value) } else { encoded_as((principal, value)) }
+    })
+}
+
 fn encoded(value: &impl Data) -> Vec<u8> {
     typed::encode_request(Codec::default(), None, value).expect("the value can be encoded")
+}
+
+/// The simulated clients have no keys, so they may name callers as a gateway does.
+fn encoded_as((principal, value): (impl AsRef<str>, impl Data)) -> Vec<u8> {
+    let (caller, payload) = (principal.as_ref().as_bytes(), &encoded(&value));
+    let envelope = Envelope { caller, key: &[], payload };
+    assert!(envelope.principal(b"").is_some(), "{} is a reserved name", principal.as_ref());
+    envelope.encode().expect("a principal has at most 255 bytes")
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {

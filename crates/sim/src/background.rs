@@ -317,6 +317,7 @@ pub(crate) struct SimWorkers {
     core: Arc<Mutex<BackgroundCore>>,
     context: JobContext,
     current: CurrentAgent,
+    entropy: Mutex<Rng>,
 }
 
 impl SimWorkers {
@@ -326,8 +327,10 @@ impl SimWorkers {
         files: Arc<dyn Files>,
         (host, process): (HostId, ProcessId),
         current: CurrentAgent,
+        entropy: Rng,
     ) -> Self {
-        Self { core, context: JobContext { host, process, files, network }, current }
+        let context = JobContext { host, process, files, network };
+        Self { core, context, current, entropy: entropy.into() }
     }
 }
 
@@ -344,6 +347,10 @@ pub fn advance_stopwatch(span: Nanos) {
 impl Workers for SimWorkers {
     fn stopwatch(&self) -> Nanos {
         STOPWATCH.get()
+    }
+
+    fn entropy(&self) -> Option<u64> {
+        Some(lock(&self.entropy).next_u64())
     }
 
     fn open(&self) -> Box<dyn Background> {

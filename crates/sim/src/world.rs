@@ -277,6 +277,7 @@ impl World {
                 files,
                 (host, id),
                 self.current.clone(),
+                Rng::new(self.seed.wrapping_add(id.0 as u64), "entropy"),
             )),
             seed: Rng::new(self.seed.wrapping_add(id.0 as u64), "process").next_u64(),
             process_id: 1_000 + i64::try_from(id.0).unwrap_or_default(),

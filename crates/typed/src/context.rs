@@ -3,9 +3,13 @@
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 
-use cluster_service::{Cluster, ClusterSessionId, EventTooLong, Outbox, OutboxError, TimeUnit};
+use cluster_service::{
+    Cluster, ClusterSessionId, EventTooLong, FeedPlace, Outbox, OutboxError, Query, TimeUnit,
+};
 use wire::cluster::feed::EVENT_LENGTH_MAX;
+use wire::cluster::private_events::PrivateEvent;
 
+use crate::secret::Draws;
 use crate::{Codec, Data, Events, Options, Reports};
 
 /// The circumstances of a command or a timer.
@@ -24,6 +28,7 @@ pub(crate) struct Scope<'a> {
     pub(crate) effects: &'a mut Effects,
     /// Set while a handler is repeated after a return to the checkpoint: its first time.
     pub(crate) repeated_time: Option<i64>,
+    pub(crate) draws: Draws<'a>,
     /// From format 4 on, floats in JSON are exact, and events must be readable.
     pub(crate) is_exact: bool,
 }
@@ -35,16 +40,24 @@ pub(crate) struct Effects {
     pub(crate) bytes: Vec<u8>,
     pub(crate) event_ends: Vec<usize>,
     pub(crate) wants_undo: bool,
+    /// Whether the present secret has been used. This is no part of the state.
+    pub(crate) has_drawn: bool,
     /// What `report` has returned since the checkpoint.
     pub(crate) reports: VecDeque<Result<u64, OutboxError>>,
 }
 
 impl Effects {
+    /// Drops the bytes after the events, and returns where those end.
+    #[inline]
+    fn truncate(&mut self) -> usize {
+        self.bytes.truncate(self.event_ends.last().copied().unwrap_or(0));
+        self.bytes.len()
+    }
+
     /// Encodes a value after the events.
     #[inline]
     fn encode(&mut self, codec: Codec, value: &impl Data) -> Option<&[u8]> {
-        let start = self.event_ends.last().copied().unwrap_or(0);
-        self.bytes.truncate(start);
+        let start = self.truncate();
         codec.encode(value, &mut self.bytes).ok().map(|()| &self.bytes[start..])
     }
 }
@@ -60,13 +73,46 @@ impl<'a, S> Context<'a, S> {
         self.scope.repeated_time.unwrap_or_else(|| time_of(&self.scope.cluster))
     }
 
+    /// A random number that all members agree on, and that no caller can predict.
+    ///
+    /// # Panics
+    /// The cluster began with an earlier Coracle, and `coracle activate` has not been run since.
+    pub fn random(&mut self) -> u64 {
+        u64::from_le_bytes(self.random_bytes())
+    }
+
+    /// Like [`Context::random`], from 0 up to `bound`, but without `bound` itself.
+    ///
+    /// # Panics
+    /// Also if `bound` is 0.
+    pub fn random_below(&mut self, bound: u64) -> u64 {
+        assert!(bound > 0, "random_below(0): there is no such number");
+        // With twice as many bits, the remainder favours no number measurably.
+        (u128::from_le_bytes(self.random_bytes()) % u128::from(bound)) as u64
+    }
+
+    /// Like [`Context::random`], for a code or a token. 16 bytes cannot be guessed.
+    pub fn random_bytes<const N: usize>(&mut self) -> [u8; N] {
+        let rule =
+            "random values need format 8: run `coracle activate` (docs/operating/upgrade.md)";
+        self.try_random_bytes().unwrap_or_else(|| panic!("{rule}"))
+    }
+
+    /// `None` before format 8.
+    #[doc(hidden)]
+    pub fn try_random_bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.scope.effects.has_drawn = true;
+        self.scope.draws.next()
+    }
+
     /// Undoes all that this handler does to the state, the timers, the events and the reports, once
     /// it has returned. Its answer is sent all the same (docs/services/transactions.md).
     pub const fn undo(&mut self) {
         self.scope.effects.wants_undo = true;
     }
 
-    /// The name of the client's key, or of a gateway's caller. Empty without one, and for a timer.
+    /// The name of the client's key, or of a gateway's caller. For a user with a JWT it is `user:`
+    /// and the subject. Empty without one, and for a timer.
     #[must_use]
     pub fn principal(&self) -> &str {
         if let Some(caller) = self.scope.caller {
@@ -83,13 +129,37 @@ impl<S: Events> Context<'_, S> {
     /// Its encoding exceeds 100 KiB; the [codec](Options::event_codec) cannot encode it; or, once
     /// the cluster is activated, consumers could not read it as the same value.
     pub fn emit(&mut self, event: &S::Event) -> Result<(), EventTooLong> {
+        let start = self.scope.effects.truncate();
+        self.add_event(start, event)
+    }
+
+    /// Like [`Context::emit`], for an event that only these principals get, and those that
+    /// [may read all events](crate::Service::may_read_all_events).
+    ///
+    /// # Errors
+    /// The same, with the names counted into the length; or a name exceeds 255 bytes.
+    pub fn emit_to(
+        &mut self,
+        readers: impl IntoIterator<Item = impl AsRef<str>>,
+        event: &S::Event,
+    ) -> Result<(), EventTooLong> {
+        let (salt, start) = (self.try_random_bytes(), self.scope.effects.truncate());
+        PrivateEvent::begin(salt.unwrap_or_default(), readers, &mut self.scope.effects.bytes)
+            .ok_or_else(EventTooLong::unencodable)?;
+        self.add_event(start, event)
+    }
+
+    /// Completes the event that begins at `start`.
+    #[inline]
+    fn add_event(&mut self, start: usize, event: &S::Event) -> Result<(), EventTooLong> {
         let Scope { cluster, options, effects, is_exact, .. } = &mut self.scope;
-        let codec = options.event_codec;
-        let bytes = effects.encode(codec, event).ok_or_else(EventTooLong::unencodable)?;
+        let (codec, payload_start) = (options.event_codec, effects.bytes.len());
+        codec.encode(event, &mut effects.bytes).map_err(|_| EventTooLong::unencodable())?;
+        let (bytes, payload) = (&effects.bytes[start..], &effects.bytes[payload_start..]);
         if bytes.len() > EVENT_LENGTH_MAX {
             // This only makes the error.
             return cluster.emit(bytes);
-        } else if *is_exact && !codec.is_readable(event, bytes) {
+        } else if *is_exact && !codec.is_readable(event, payload) {
             return Err(EventTooLong::unreadable(bytes.len()));
         }
         effects.event_ends.push(effects.bytes.len());
@@ -127,13 +197,27 @@ impl<S: Reports> Context<'_, S> {
 
 /// The circumstances of a query.
 #[derive(Clone, Copy, Debug)]
-pub struct QueryContext<'a>(pub(crate) &'a [u8]);
+pub struct QueryContext<'a>(pub(crate) Query<'a>);
 
 impl QueryContext<'_> {
-    /// The name of the client's key, or of a gateway's caller. Empty without one.
+    /// As [`Context::principal`].
     #[must_use]
     pub fn principal(&self) -> &str {
-        str::from_utf8(self.0).unwrap_or_default()
+        str::from_utf8(self.0.principal()).unwrap_or_default()
+    }
+
+    /// The cluster's time, in milliseconds since 1970. It is never before that of a command which
+    /// the query sees, and also advances while no commands come.
+    #[must_use]
+    pub const fn time(&self) -> i64 {
+        self.0.arrival_ms()
+    }
+
+    /// The cursor after the last [event](Events). A consumer that follows the feed from there gets
+    /// exactly what has happened since this answer.
+    #[must_use]
+    pub const fn feed_place(&self) -> FeedPlace {
+        self.0.feed_place()
     }
 }
 

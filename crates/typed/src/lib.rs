@@ -9,6 +9,7 @@ mod codec;
 mod context;
 mod json;
 mod runner;
+mod secret;
 mod service;
 mod state;
 mod testing;
@@ -28,17 +29,21 @@ pub use runner::Typed;
 pub use service::{Events, OnTimer, Options, Reports, Service};
 pub use state::State;
 pub use state::data::Data;
+pub use state::digits::Digits;
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
 pub use state::table::Table;
 pub use state::timers::Timers;
 pub use testing::TestService;
+#[doc(hidden)]
+pub use testing::events_for;
 pub use versions::Previous;
 #[doc(hidden)]
 pub use {
     codec::{DESCRIBE_TYPES, EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, encode_request},
     state::disk::{AnyDiskTable, DiskIndex, Scrutiny},
     state::indexed::{Entries, Has, Upkeep},
+    state::json_rows::JsonRows,
     state::table::AnyTable,
     state::{Field, Part, Stored, Unfit, derived, timers::AnyTimers},
 };

@@ -9,7 +9,8 @@ use crate::{Codec, Context, Data, Previous, QueryContext, State};
 /// The rules of a replicated service (docs/services/typed.md).
 ///
 /// All members execute the same commands in the same order, each once. So the state must depend on
-/// nothing else: no clock except [`Context::time`], no random numbers, and no files.
+/// nothing else: no clock except [`Context::time`], no random numbers except those of
+/// [`Context::random`], and no files.
 pub trait Service: State {
     /// What changes the state, through the log.
     type Command: Data;
@@ -53,6 +54,19 @@ pub trait Service: State {
     fn may_read_feed(&self, principal: &str) -> bool {
         let _ = principal;
         true
+    }
+
+    /// Whether such a client also gets the events that are [for others](Context::emit_to).
+    fn may_read_all_events(&self, principal: &str) -> bool {
+        let _ = principal;
+        false
+    }
+
+    /// Whether a client may read all rows of the field with this name, as a late consumer of the
+    /// feed does first (docs/services/feed.md).
+    fn may_copy(&self, principal: &str, table: &str) -> bool {
+        let _ = (principal, table);
+        false
     }
 
     /// Whether a client may take and acknowledge the [reports](Reports) of a recipient.

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use cluster_service::managed::ReleaseState;
 use cluster_service::testing::TestCluster;
-use cluster_service::{ClusteredService as _, Query};
-use wire::cluster::rules::{FINGERPRINTS_FORMAT, Limit, Signal};
+use cluster_service::{ClusteredService as _, FeedPlace, Query};
+use wire::cluster::private_events::{PrivateEvent, Reader};
+use wire::cluster::rules::{FINGERPRINTS_FORMAT, Limit, SECRET_PARTS, Signal};
+use wire::numbered::envelope::is_gateway;
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
@@ -13,19 +15,24 @@ use crate::{Codec, Data, Events, Reports, Service, Typed, decode, encode_request
 
 const SESSION: i64 = 1;
 
-/// Calls a service as a member would, for unit tests. The time begins at 0. Each method panics if
-/// the service fails, or if a message does not survive its encoding.
+/// Calls a service as a member would, for unit tests. The time begins at 0, and the random values
+/// are the same in each run. Each method panics if the service fails, or if a message does not
+/// survive its encoding.
 pub struct TestService<S> {
     cluster: TestCluster<Typed<S>>,
     number: i64,
+    /// How many events [`TestService::events`] has taken.
+    taken_count: u64,
 }
 
 impl<S: Service> Default for TestService<S> {
     fn default() -> Self {
-        let mut this = Self { cluster: TestCluster::new(Typed::default()), number: 0 };
+        let mut this =
+            Self { cluster: TestCluster::new(Typed::default()), number: 0, taken_count: 0 };
         this.signal(Signal::Format(FINGERPRINTS_FORMAT));
         this.signal(Signal::Begin(S::RULES));
         this.log_constants();
+        (0..SECRET_PARTS as u64).for_each(|part| this.cluster.service.add_to_secret(part));
         this.cluster.open(SESSION);
         this.cluster.message(SESSION, &OpenEpoch { client: 1, current: 0 }.encode());
         this
@@ -33,6 +40,13 @@ impl<S: Service> Default for TestService<S> {
 }
 
 impl<S: Service> TestService<S> {
+    /// Makes this the [principal](crate::Context::principal) of all later calls, as in
+    /// `shop.set_principal("user:ann").execute(&command)`. At first it is empty.
+    pub fn set_principal(&mut self, principal: &str) -> &mut Self {
+        self.cluster.principal = principal.to_string();
+        self
+    }
+
     /// Executes a command.
     pub fn execute(&mut self, command: &S::Command) -> S::Answer {
         decoded(&self.request(&encoded(command)))
@@ -50,8 +64,12 @@ impl<S: Service> TestService<S> {
 
     /// Answers a query.
     pub fn query(&self, query: &S::Query) -> S::Answer {
+        let (TestCluster { service, time, events, principal, .. }, bytes) =
+            (&self.cluster, encoded(query));
+        let place = FeedPlace::after(self.taken_count + events.len() as u64);
+        let query = Query::new(&bytes).with_principal(principal.as_bytes()).at(*time, place);
         let mut answer = Vec::new();
-        let _always = self.cluster.service.query(&Query::new(&encoded(query)), &mut answer);
+        let _always = service.query(&query, &mut answer);
         decoded(&answer)
     }
 
@@ -87,12 +105,26 @@ impl<S: Service> TestService<S> {
         reports
     }
 
-    /// Takes the events that were emitted since the last call.
+    /// Takes the events that were emitted since the last call, also the private ones.
     pub fn events(&mut self) -> Vec<S::Event>
     where
         S: Events,
     {
-        self.cluster.events.drain(..).map(|event| decoded(&event)).collect()
+        self.taken_count += self.cluster.events.len() as u64;
+        self.cluster
+            .events
+            .drain(..)
+            .map(|event| decoded(PrivateEvent::payload_of(&event)))
+            .collect()
+    }
+
+    /// Of the events that [`TestService::events`] has not taken, those that this principal gets.
+    #[must_use]
+    pub fn events_for(&self, principal: &str) -> Vec<S::Event>
+    where
+        S: Events,
+    {
+        events_for(self.state(), principal, self.cluster.events.iter().map(|it| &it[..]))
     }
 
     /// The state.
@@ -144,8 +176,9 @@ impl<S: Service> TestService<S> {
         );
         (cluster.time, cluster.timers) = (old.time, old.timers.clone());
         cluster.events = std::mem::take(&mut old.events);
+        cluster.principal = std::mem::take(&mut old.principal);
         cluster.open(SESSION);
-        TestService { cluster, number: self.number }
+        TestService { cluster, number: self.number, taken_count: self.taken_count }
     }
 
     fn release_state(&mut self) -> ReleaseState {
@@ -167,6 +200,19 @@ impl<S: Service> TestService<S> {
 
 fn encoded(value: &impl Data) -> Vec<u8> {
     encode_request(Codec::default(), None, value).expect("the request can be encoded")
+}
+
+/// What a consumer with this principal gets of these events.
+#[doc(hidden)]
+pub fn events_for<'a, S: Service + Events>(
+    state: &S,
+    principal: &str,
+    events: impl IntoIterator<Item = &'a [u8]>,
+) -> Vec<S::Event> {
+    let sees_all = is_gateway(principal.as_bytes()) || state.may_read_all_events(principal);
+    let reader = if sees_all { Reader::All } else { Reader::Named(principal.into()) };
+    let events = events.into_iter().filter(|_| state.may_read_feed(principal));
+    events.filter_map(|event| reader.view(event)).map(decoded).collect()
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {

@@ -46,6 +46,8 @@ pub mod node_state;
 #[doc(hidden)]
 pub mod operator;
 pub mod peer;
+#[doc(hidden)]
+pub mod private_events;
 pub mod progress;
 pub mod proof;
 pub mod query;
@@ -58,6 +60,8 @@ pub mod service;
 pub mod snapshot;
 pub mod snapshot_join;
 pub mod state_hash;
+#[doc(hidden)]
+pub mod tables;
 pub mod transfer;
 
 use crate::bytes::SemanticVersion;

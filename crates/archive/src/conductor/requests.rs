@@ -257,7 +257,8 @@ impl Conductor {
         self.event_log.log(codes::CONTROL_SESSION_STATE_CHANGE, || {
             format!("session {session_id} begins with request {}", request.correlation_id)
         });
-        let session = Session::new(connect, counter, &self.client, now, timeout);
+        let times = (timeout, self.config.limits.session_liveness_check_interval);
+        let session = Session::new(connect, counter, &self.client, now, times);
         self.sessions.insert(session_id, session);
     }
 

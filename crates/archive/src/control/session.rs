@@ -122,7 +122,7 @@ impl Session {
         counter: Pending<Counter>,
         client: &Handle,
         now: Now,
-        timeout: Nanos,
+        (timeout, ping_interval): (Nanos, Nanos),
     ) -> Self {
         let stream_id = StreamId(connect.stream_id);
         let pending = client.add_exclusive_publication(&connect.channel, stream_id);
@@ -137,7 +137,8 @@ impl Session {
             listing: None,
             deadline: Some(now.mono + timeout),
             next_attempt: now.mono,
-            next_ping: now.mono,
+            // Clients that know no ping complain of one that comes while they connect.
+            next_ping: now.mono + ping_interval,
             is_rejected: false,
             abort_reason: None,
         }

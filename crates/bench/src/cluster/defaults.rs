@@ -42,35 +42,15 @@ fn round_trip(runner: &mut Runner<'_>, idle_connections: u32) -> Result<Run, Fai
 }
 
 fn load(runner: &mut Runner<'_>, tasks: u32, idle_connections: u32) -> Result<LoadResult, Failure> {
-    let count = runner.config.shape.members;
-    let hosts = vec!["127.0.0.1"; count as usize].join(",");
-    // Seven members need 700 ports. All are below Linux's range of ephemeral ports.
-    let base_port = (20_000 + std::process::id() % 18 * 700).to_string();
-    let mut members = Vec::new();
-    for member in 0..count {
-        let path = |directory: std::path::PathBuf| {
-            directory.join(format!("node{member}")).display().to_string()
-        };
-        members.push(runner.start_node(&[
-            ("--directory", path(runner.disk_directory())),
-            // The default is in shared memory too, but would stay there after a kill.
-            ("--aeron-directory", path(runner.memory_directory())),
-            ("--member-id", member.to_string()),
-            ("--hosts", hosts.clone()),
-            ("--base-port", base_port.clone()),
-        ])?);
-    }
+    let (members, mut options) = runner.start_nodes(&[])?;
     let times = runner.memory_directory().join("times");
-    let mut options = vec![
-        ("hosts", hosts),
-        ("base-port", base_port),
-        ("dir", runner.memory_directory().display().to_string()),
+    options.extend([
         ("connections", idle_connections.to_string()),
         ("tasks", tasks.to_string()),
         ("length", LENGTH.to_string()),
         ("out", times.display().to_string()),
         ("samples", SAMPLES_MAX.to_string()),
-    ];
+    ]);
     options.extend(runner.duration_options());
     if idle_connections > 0 {
         runner.start_and_wait("idle-connections", &options)?;

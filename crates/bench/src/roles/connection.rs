@@ -21,13 +21,15 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The options only name places. The driver is the default one, except that the benchmark removes
 /// its files after a kill.
-fn connect(options: &Options) -> Result<ClusterConnection, Failure> {
+pub(super) fn connect_options(options: &Options) -> Result<ConnectOptions, Failure> {
     let places = ConnectOptions::new()
         .base_port(options.number("base-port")?)
         .driver(DriverChoice::EmbeddedIn(options.text("dir")?.into()));
-    let places =
-        options.text("coracle.key.file").into_iter().fold(places, ConnectOptions::key_file);
-    Ok(ClusterConnection::connect_with(options.text("hosts")?, places)?)
+    Ok(options.text("coracle.key.file").into_iter().fold(places, ConnectOptions::key_file))
+}
+
+fn connect(options: &Options) -> Result<ClusterConnection, Failure> {
+    Ok(ClusterConnection::connect_with(options.text("hosts")?, connect_options(options)?)?)
 }
 
 /// Keeps connections open that send nothing.
@@ -84,10 +86,7 @@ impl Recorder {
             }
             Ok(())
         };
-        let all = run_all((0..tasks).map(|_| Box::pin(task())).collect());
-        let left = (self.end - os::clock::now_mono()).0.max(0).cast_unsigned();
-        let result = block_on(pin!(all), Duration::from_nanos(left) + ANSWER_TIMEOUT);
-        Ok(result.ok_or("no more answers arrive")??)
+        run_until(self.end, tasks, task)
     }
 
     /// Returns the present time.
@@ -122,10 +121,21 @@ impl Wake for TaskWaker {
     }
 }
 
-/// Polls each task when it is woken, as a runtime with one thread does, until one fails or all end.
-async fn run_all<F>(tasks: Vec<Pin<Box<F>>>) -> Result<(), ConnectionError>
+/// Runs so many tasks on this thread. They should end by themselves at `end`.
+pub(super) fn run_until<F>(end: Nanos, count: usize, task: impl Fn() -> F) -> Result<(), Failure>
 where
-    F: Future<Output = Result<(), ConnectionError>>,
+    F: Future<Output = Result<(), Failure>>,
+{
+    let all = run_all((0..count).map(|_| Box::pin(task())).collect());
+    let left = (end - os::clock::now_mono()).0.max(0).cast_unsigned();
+    let result = block_on(pin!(all), Duration::from_nanos(left) + ANSWER_TIMEOUT);
+    result.ok_or("no more answers arrive")?
+}
+
+/// Polls each task when it is woken, as a runtime with one thread does, until one fails or all end.
+async fn run_all<F>(tasks: Vec<Pin<Box<F>>>) -> Result<(), Failure>
+where
+    F: Future<Output = Result<(), Failure>>,
 {
     let woken = Arc::new(Woken::new(((0..tasks.len()).collect(), None)));
     let with_waker =

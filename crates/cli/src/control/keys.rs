@@ -57,8 +57,12 @@ enum Command {
     },
     /// Revoke all keys of a name, and write that into the other files.
     Revoke { name: String },
-    /// Begin to replace the authority: renew all keys, signed by the old and by a new authority.
-    Rotate(Validity),
+    /// Begin to replace the authority: issue all keys again, signed by the old and by a new one.
+    Rotate {
+        /// Time until the keys expire, with s, m, h, d or y. By default each keeps its expiry.
+        #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
+        valid_for: Option<i64>,
+    },
     /// End a rotation, once all parties have their new files: distrust the old authority.
     Retire,
     /// List the newest key of each name, or the key in a file.
@@ -122,11 +126,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             renew(&mut open()?, names, expiry(validity))?,
             "Copy each file over the one in use. Nothing needs a restart.",
         ),
-        Command::Rotate(validity) => {
+        Command::Rotate { valid_for } => {
             let mut keys = open()?;
             keys.authority.rotate();
             let advice = "Copy each file over the one in use. Then run `coracle keys retire`.";
-            (renew(&mut keys, &[], expiry(validity))?, advice)
+            match valid_for {
+                Some(seconds) => (renew(&mut keys, &[], now_s() + seconds)?, advice),
+                None => (issue_again(&mut keys)?, advice),
+            }
         }
         Command::Revoke { name } => {
             let mut keys = open()?;
@@ -152,6 +159,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 fn newest(keys: &KeyDirectory) -> Vec<IssuedKey> {
     let by_name = keys.authority.issued().iter().map(|it| (it.identity.name(), it.clone()));
     by_name.collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Gives each name a new key that expires when its present one does.
+fn issue_again(keys: &mut KeyDirectory) -> Result<String, Failure> {
+    let all = newest(keys).into_iter().filter(|it| !it.is_revoked);
+    keys.issue_each(all.map(|it| (it.identity, it.expiry_s)).collect())
 }
 
 fn renew(keys: &mut KeyDirectory, names: &[String], expiry_s: i64) -> Result<String, Failure> {

@@ -55,10 +55,19 @@ fn line(FeedEvent { number, place, time, payload, .. }: &FeedEvent) -> String {
     let mut line = format!(r#"{{"number":{number},"place":"{place}","time":{time},"#);
     let _ = match str::from_utf8(payload) {
         Ok(text) if text.parse::<Value>().is_ok() => {
-            write!(line, r#""event":{}"#, text.replace(['\n', '\r'], " "))
+            write!(line, r#""event":{text}"#)
         }
         Ok(text) => write!(line, r#""text":{}"#, Value::from(text)),
         Err(_) => write!(line, r#""hex":"{}""#, hex::encode(payload)),
     };
-    line + "}\n"
+    output::printable_json(&line) + "}\n"
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_control_character_of_an_event_reaches_the_terminal() {
+        let text = super::output::printable_json("[\"\u{9b}31m\",\n1]");
+        assert_eq!(text, r#"["\u009b31m", 1]"#);
+    }
 }

@@ -8,6 +8,7 @@ pub(crate) mod log_end;
 pub(crate) mod loss;
 pub(crate) mod member;
 pub(crate) mod place;
+pub(crate) mod rows;
 pub(crate) mod stat;
 pub(crate) mod streams;
 pub(crate) mod top;

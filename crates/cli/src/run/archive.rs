@@ -10,7 +10,7 @@ use coracle::runtime::event_log::EventOptions;
 use coracle::{Archive, ArchiveThreadOptions};
 
 use crate::Failure;
-use crate::run::properties::{self, Properties};
+use crate::run::properties::{self, PropertyFlags};
 use crate::terminal::output;
 
 /// How often to check whether a signal has asked the program to end, or the archive has failed.
@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DIRECTORY")]
     archive_dir: Option<PathBuf>,
     #[command(flatten)]
-    properties: Properties,
+    properties: PropertyFlags,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -59,7 +59,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         config.storage.directory.clone_from(path);
         given.add("aeron.archive.dir", &path.display(), "--archive-dir");
     }
-    arguments.properties.report(&given.configuration(), &mut given)?;
+    properties::report(&arguments.properties, &given.configuration(), &mut given)?;
     if arguments.properties.print_configuration {
         return Ok(());
     }

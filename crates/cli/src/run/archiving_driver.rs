@@ -11,7 +11,7 @@ use coracle::runtime::event_log::EventOptions;
 use coracle::{Archive, ArchiveThreadOptions, Driver, archive, client, driver};
 
 use crate::Failure;
-use crate::run::properties::{self, Properties};
+use crate::run::properties::{self, PropertyFlags};
 use crate::terminal::output;
 
 /// How often to check whether the program has received a signal, or the driver or the archive has
@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DIRECTORY")]
     archive_dir: Option<PathBuf>,
     #[command(flatten)]
-    properties: Properties,
+    properties: PropertyFlags,
 }
 
 /// The options of all parts: the driver, the archive, the archive's client of the driver, and the
@@ -84,7 +84,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         given.add("aeron.archive.dir", &path.display(), "--archive-dir");
     }
     given.check_driver(&mut config.driver)?;
-    arguments.properties.report(&given.configuration(), &mut given)?;
+    properties::report(&arguments.properties, &given.configuration(), &mut given)?;
     if arguments.properties.print_configuration {
         return Ok(());
     }

@@ -18,7 +18,7 @@ use coracle::runtime::{Halt, Nanos};
 use coracle::{BackupConfiguration, BackupFlags, NodeOptions, os};
 
 use crate::Failure;
-use crate::run::properties::{self, Properties};
+use crate::run::properties::{self, PropertyFlags};
 use crate::terminal::output;
 
 /// A node can start from the directory of a backup: see docs/operating/restore.md. Give --members,
@@ -69,7 +69,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ADDRESS")]
     monitor: Option<ListenAddress>,
     #[command(flatten)]
-    properties: Properties,
+    properties: PropertyFlags,
 }
 
 #[derive(clap::Subcommand)]
@@ -142,7 +142,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let keep = arguments.keep_snapshots;
     sources.properties.extend(keep.map(|count| format!("coracle.cluster.keep.snapshots={count}")));
     let mut read = BackupConfiguration::read(&flags(arguments), &sources)?;
-    arguments.properties.report(&read.text(), read.given())?;
+    properties::report(&arguments.properties, &read.text(), read.given())?;
     if arguments.properties.print_configuration {
         return Ok(());
     }

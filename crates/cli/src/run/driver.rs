@@ -10,7 +10,7 @@ use coracle::runtime::Nanos;
 use coracle::runtime::event_log::EventOptions;
 
 use crate::Failure;
-use crate::run::properties::{self, Properties};
+use crate::run::properties::{self, PropertyFlags};
 use crate::terminal::output;
 
 /// How often to check whether the program has received a signal, or the driver has ended.
@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     #[command(flatten)]
-    properties: Properties,
+    properties: PropertyFlags,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
@@ -45,7 +45,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         given.add("coracle.key.file", &path.display(), "--key-file");
     }
     given.check_driver(&mut config)?;
-    arguments.properties.report(&given.configuration(), &mut given)?;
+    properties::report(&arguments.properties, &given.configuration(), &mut given)?;
     if arguments.properties.print_configuration {
         return Ok(());
     }

@@ -5,7 +5,6 @@ pub(crate) mod archiving_driver;
 pub(crate) mod backup;
 pub(crate) mod driver;
 pub(crate) mod gateway;
-mod key_flags;
 pub(crate) mod monitor;
 pub(crate) mod node;
 pub(crate) mod properties;

@@ -1,55 +1,24 @@
 //! `coracle node`: runs a node of a cluster in the foreground.
 
-use std::path::PathBuf;
-
 use coracle::NodeConfiguration;
 use coracle::cluster_service::ClusteredService;
+pub(crate) use coracle::flags::NodeFlags as Arguments;
 use coracle::node::EchoService;
+use coracle::properties::Sources;
 use order_book::OrderBookService;
 
-use super::key_flags::KeyFlags;
 use crate::Failure;
-use crate::run::properties::{self, Properties};
+use crate::run::properties;
 use crate::terminal::output;
-
-/// Flags override property files, which override the configuration file. Sizes are written as 64k
-/// or 16m.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    /// Configuration file in TOML; see docs/reference/configuration.md. A file whose name ends with
-    /// .toml can also be given as a plain argument, without --config.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    #[command(flatten)]
-    keys: KeyFlags,
-    /// Take the place of this member's old machine, which must no longer run. This node sends its
-    /// endpoints to the other members: see docs/operating/membership.md.
-    #[arg(long)]
-    replace: bool,
-    /// Make the standby or backup in this directory the only member of a new cluster, after the old
-    /// cluster was lost: see docs/operating/restore.md.
-    #[arg(long, conflicts_with = "replace")]
-    promote: bool,
-    /// With --promote: do not check whether the old cluster still answers.
-    #[arg(long, requires = "promote")]
-    force: bool,
-    /// Serve metrics, health checks and a status page at HOST:PORT, or at a port on the loopback
-    /// interface; the same as -D coracle.monitor.address=ADDRESS.
-    #[arg(long, value_name = "ADDRESS")]
-    monitor: Option<String>,
-    #[arg(skip)]
-    standby_of: Option<String>,
-    #[command(flatten)]
-    properties: Properties,
-}
 
 /// A standby is configured like a node that is the only member of its cluster: see
 /// docs/operating/backup.md.
 #[derive(clap::Args)]
-#[group(id = "standby")]
+#[group(id = "of-cluster")]
+#[command(mut_arg("standby", |it| it.hide(true)))]
 pub(crate) struct StandbyArguments {
     /// Consensus endpoints of the cluster's members, separated by commas: host:port,...
-    #[arg(long, value_name = "ENDPOINTS", conflicts_with_all = ["replace", "promote"])]
+    #[arg(long, value_name = "ENDPOINTS", conflicts_with_all = ["replace", "promote", "standby"])]
     of: String,
     #[command(flatten)]
     node: Arguments,
@@ -58,7 +27,7 @@ pub(crate) struct StandbyArguments {
 pub(crate) fn run_standby(
     StandbyArguments { of, mut node }: StandbyArguments,
 ) -> Result<(), Failure> {
-    node.standby_of = Some(of);
+    node.standby = Some(of);
     run(&node)
 }
 
@@ -70,7 +39,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     coracle::monitor::console::set_format(configuration.event_format());
     let names = configuration.keys().service_names();
     let services = names.iter().map(|name| service(name)).collect::<Result<Vec<_>, _>>()?;
-    arguments.properties.report(&configuration.text(), configuration.given())?;
+    properties::report(&arguments.properties, &configuration.text(), configuration.given())?;
     if arguments.properties.print_configuration {
         return Ok(());
     }
@@ -111,31 +80,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn configure(arguments: &Arguments) -> Result<NodeConfiguration, Failure> {
-    let mut sources = arguments.properties.sources();
-    let monitor = arguments.monitor.as_ref();
-    sources.properties.extend(monitor.map(|address| format!("coracle.monitor.address={address}")));
-    sources.properties.extend(arguments.replace.then(|| "coracle.cluster.replace=true".into()));
-    let promotion = if arguments.force { "force" } else { "true" };
-    sources
-        .properties
-        .extend(arguments.promote.then(|| format!("coracle.standby.promote={promotion}")));
-    sources
-        .properties
-        .extend(arguments.standby_of.iter().map(|it| format!("coracle.standby.of={it}")));
-    let is_toml =
-        |path: &PathBuf| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-    let (mut toml_files, property_files): (Vec<_>, _) = sources.files.drain(..).partition(is_toml);
-    sources.files = property_files;
-    toml_files.extend(arguments.config.clone());
-    if let [first, second, ..] = &toml_files[..] {
-        let (first, second) = (first.display(), second.display());
-        return Err(format!("{first} and {second}: expected only one configuration file").into());
-    }
-    Ok(NodeConfiguration::read(toml_files.pop().as_deref(), arguments.keys.0.clone(), &sources)?)
+    let (file, keys, sources) = arguments.sources(Sources::environment())?;
+    Ok(NodeConfiguration::read(file.as_deref(), keys, &sources)?)
 }
 
 /// Creates the service with this name. An empty name stands for the default.
 pub(crate) fn service(name: &str) -> Result<Box<dyn ClusteredService>, Failure> {
+    #[cfg(feature = "bench")]
+    if let Some(service) = bench::service(name) {
+        return Ok(service);
+    }
     match name {
         "" | "echo" => Ok(Box::new(EchoService::default())),
         "order-book" => Ok(Box::new(OrderBookService::default())),
@@ -204,7 +158,8 @@ mod tests {
 
     #[test]
     fn the_service_flag_selects_one_several_or_no_services() {
-        let names = |line: &[&str]| describe(&parse(line).keys.0.service_names());
+        let keys = |line: &[&str]| parse(line).sources(Sources::default()).unwrap().1;
+        let names = |line: &[&str]| describe(&keys(line).service_names());
         assert_eq!(names(&[]), "echo");
         assert_eq!(names(&["--service=order-book"]), "order-book");
         assert_eq!(names(&["--service=echo,order-book"]), "echo and order-book");

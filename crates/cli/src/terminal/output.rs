@@ -44,6 +44,19 @@ pub(crate) fn print(text: fmt::Arguments<'_>) -> Result<(), Failure> {
     output.write_fmt(text).and_then(|()| output.flush()).map_err(failure)
 }
 
+/// JSON with the same value, on one line and without the control characters that JSON allows.
+pub(crate) fn printable_json(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for character in json.chars() {
+        match character {
+            '\n' | '\r' => text.push(' '),
+            '\u{7f}'..='\u{9f}' => text += &format!("\\u{:04x}", u32::from(character)),
+            _ => text.push(character),
+        }
+    }
+    text
+}
+
 /// Converts an error of standard output.
 fn failure(error: io::Error) -> Failure {
     match error.kind() {

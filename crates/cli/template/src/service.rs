@@ -15,6 +15,7 @@ pub struct Ledger {
 
 /// What changes the state. Each has an account and an amount.
 #[derive(Debug, Serialize, Deserialize, Data)]
+#[serde(deny_unknown_fields)]
 pub enum Command {
     /// Adds money.
     Deposit(String, u64),
@@ -24,6 +25,7 @@ pub enum Command {
 
 /// What reads the state.
 #[derive(Debug, Serialize, Deserialize, Data)]
+#[serde(deny_unknown_fields)]
 pub enum Query {
     /// The balance of an account.
     Balance(String),

@@ -56,6 +56,20 @@ fn only_a_revocation_changes_the_files_of_others() {
 }
 
 #[test]
+fn a_rotation_keeps_each_expiry_unless_it_is_given_one() {
+    let office = Office::new("rotation");
+    office.run("keys issue guest --role client --valid-for 2h").unwrap();
+    let (list, file) = (office.run("keys list").unwrap(), office.read("guest.key"));
+    office.run("keys rotate").unwrap();
+    assert_ne!(office.read("guest.key"), file);
+    assert_eq!(office.run("keys list").unwrap(), list);
+    assert!(list.contains("expiring"), "{list}");
+    office.run("keys retire").unwrap();
+    office.run("keys rotate --valid-for 1y").unwrap();
+    assert!(!office.run("keys list").unwrap().contains("expiring"));
+}
+
+#[test]
 fn mistakes_are_named_and_change_nothing() {
     let office = Office::new("mistakes");
     let authority = office.read("authority");

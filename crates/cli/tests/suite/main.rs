@@ -2,6 +2,8 @@
 
 mod aeron_options;
 mod archiving_driver;
+#[cfg(feature = "bench")]
+mod bench;
 mod demo;
 mod ending;
 mod flags;

@@ -10,22 +10,26 @@ use std::sync::Arc;
 use client::{
     Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
 };
+use cluster_client::FeedPlace;
 use runtime::background::Workers;
 use runtime::{Nanos, Now, Ports, Work};
-use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits};
+use wire::cluster::feed::{FeedMessage, FeedRead, MAGIC, ServiceTraits, Start};
 use wire::cluster::ingress::SESSION_HEADER_LENGTH;
+use wire::cluster::private_events::{FOR_GATEWAY, Reader};
 use wire::cluster::query::load::{BUSY, QueryBegun};
 use wire::cluster::query::{
-    AnswerStatus, ServiceAnswer, ServiceQuery, answer_stream, encode_into, query_stream,
+    AnswerStatus, QueryDetails, ServiceAnswer, ServiceQuery, answer_stream, encode_into,
+    query_stream,
 };
 use wire::message::Message as _;
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::envelope::{Envelope, is_gateway, is_member};
 use wire::position::{Position, StreamId};
 
+use crate::cluster::Event;
 use crate::container::config::Config;
 use crate::container::query_load::QueryLoad;
-use crate::feed::reads::Reads;
+use crate::feed::reads::{Consumer, Reads};
 use crate::host::Host;
 use crate::interface::query::{Query, QueryError};
 
@@ -189,12 +193,15 @@ impl QueryLink {
                 if request.read_position > executed_position.0 || !has_room {
                     return Action::Abort;
                 }
-                let status = match route(host, &request, (reads, now.mono), &mut desk.answer) {
+                let details = details_of(message.payload(), &request);
+                let client = (&request, details.is_operator);
+                let status = match route(host, client, (reads, now.mono), &mut desk.answer) {
                     Route::Later => return Action::Continue,
                     Route::Container(status) => status,
                     Route::Service(request) => {
                         let times = (sent, Nanos(now.epoch.0) + spent);
-                        let Some((status, duration)) = desk.run(host, &request, answers, times)
+                        let Some((status, duration)) =
+                            desk.run(host, (&request, details), answers, times)
                         else {
                             return Action::Abort;
                         };
@@ -245,7 +252,7 @@ impl Desk {
     fn run(
         &mut self,
         host: &mut Host,
-        request: &ServiceQuery<'_>,
+        (request, details): (&ServiceQuery<'_>, QueryDetails),
         answers: &mut ExclusivePublication,
         (sent, now): (Option<Nanos>, Nanos),
     ) -> Option<(AnswerStatus, Nanos)> {
@@ -261,7 +268,7 @@ impl Desk {
         }
         let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;
         let began = self.workers.stopwatch();
-        let status = execute(host, request, (&mut self.answer, length_max));
+        let status = execute(host, (request, details), (&mut self.answer, length_max));
         let duration = self.workers.stopwatch() - began;
         self.load.on_answered(id, duration, now + duration);
         Some((status, duration))
@@ -289,6 +296,12 @@ impl Desk {
     }
 }
 
+/// An earlier module sends none.
+fn details_of(message: &[u8], request: &ServiceQuery<'_>) -> QueryDetails {
+    let bytes = message.get(request.encoded_length()..).unwrap_or_default();
+    QueryDetails::decode(bytes).unwrap_or(QueryDetails { time: 0, is_operator: false })
+}
+
 const fn begun(host: &Host, request: &ServiceQuery<'_>, epoch_ns: i64) -> QueryBegun {
     let &ServiceQuery { session_id, query_id, .. } = request;
     QueryBegun { session_id, query_id, epoch_ns, service_id: host.event.service_id }
@@ -306,22 +319,26 @@ enum Route<'a> {
 /// Tells the container's queries from those of the service.
 fn route<'a>(
     host: &mut Host,
-    request: &ServiceQuery<'a>,
+    (request, is_operator): (&ServiceQuery<'a>, bool),
     (reads, now): (&mut Reads, Nanos),
     answer: &mut Vec<u8>,
 ) -> Route<'a> {
-    let bare = Envelope { payload: request.payload, ..Envelope::default() };
-    let envelope = Envelope::decode(request.payload).unwrap_or(bare);
+    let envelope = Envelope::open(request.payload);
     let own = FeedMessage::decode(envelope.payload).ok().flatten();
     let (status, reason) = match (envelope.principal(request.encoded_principal), own) {
         (None, _) => (AnswerStatus::Refused, "only a gateway may name a caller"),
         (Some(principal), Some(FeedMessage::FeedRead(read))) if read.magic == MAGIC => {
-            if !is_member(principal) && !host.agrees(|it| it.may_read_feed(principal)) {
-                (AnswerStatus::Refused, "the service does not let this principal read its feed")
-            } else if reads.add(request, read, now) {
-                return Route::Later;
-            } else {
-                (AnswerStatus::Unavailable, "too many reads of the feed are waiting")
+            let is_for_gateway =
+                envelope.key == FOR_GATEWAY && is_gateway(request.encoded_principal);
+            let consumer = admit(host, &read, principal, (is_operator, is_for_gateway));
+            match consumer.map(|consumer| reads.add(request, (read, consumer), now)) {
+                None => {
+                    (AnswerStatus::Refused, "the service does not let this principal read its feed")
+                }
+                Some(true) => return Route::Later,
+                Some(false) => {
+                    (AnswerStatus::Unavailable, "too many reads of the feed are waiting")
+                }
             }
         }
         _ if request.read_position < 0 => {
@@ -346,14 +363,44 @@ fn route<'a>(
     Route::Container(status)
 }
 
+/// Decides what a principal sees of the feed; `None` if it may not make this read.
+fn admit(
+    host: &mut Host,
+    read: &FeedRead,
+    principal: &[u8],
+    (is_operator, is_for_gateway): (bool, bool),
+) -> Option<Consumer> {
+    if !is_member(principal) && !host.agrees(|it| it.may_read_feed(principal)) {
+        return None;
+    }
+    // A gateway could name each reader, and an operator could read the log.
+    let sees_all = is_gateway(principal)
+        || is_operator
+        || host.typed_agrees(|it| it.shows_all_events(principal));
+    let reader = match () {
+        () if is_for_gateway => Reader::Gateway,
+        () if sees_all => Reader::All,
+        () => Reader::Named(principal.to_vec()),
+    };
+    // A file has the events as they are stored.
+    (sees_all || read.start != Start::File).then_some(Consumer { reader, sees_all })
+}
+
 /// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.
 fn execute(
     host: &mut Host,
-    request: &ServiceQuery<'_>,
+    (request, details): (&ServiceQuery<'_>, QueryDetails),
     (answer, max): (&mut Vec<u8>, usize),
 ) -> AnswerStatus {
-    let (message, principal) = (request.payload, request.encoded_principal);
-    let query = Query { message, principal, position: host.event.position, time: host.event.time };
+    let query = Query {
+        message: request.payload,
+        principal: request.encoded_principal,
+        position: host.event.position,
+        time: host.event.time,
+        arrival_ms: Event { time: host.event.time.max(details.time), ..host.event }.millis(),
+        feed_place: FeedPlace::at(host.tail.open.last),
+        is_operator: details.is_operator,
+    };
     answer.clear();
     let (status, reason) = match host.query(&query, answer) {
         _ if host.damage().is_some() => (AnswerStatus::Unavailable, "a table is damaged".into()),

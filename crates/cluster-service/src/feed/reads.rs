@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use runtime::snapshot_files::{Keeper, Place};
 use runtime::{Nanos, Work};
 use wire::cluster::feed::{FeedPage, FeedRead, Mark, PageStatus, Start};
+use wire::cluster::private_events::Reader;
 use wire::cluster::query::{AnswerStatus, ServiceAnswer, ServiceQuery, encode_into};
 
 use super::tail::Tail;
@@ -17,12 +18,20 @@ const ROUND_INTERVAL: Nanos = Nanos::from_millis(2);
 const WAITING_MAX: usize = 4096;
 const WAITING_OF_ONE_CLIENT_MAX: usize = 64;
 
+/// What the sender of a read may see.
+pub(crate) struct Consumer {
+    pub(crate) reader: Reader,
+    /// Whether the principal may read all private events. A gateway selects by that.
+    pub(crate) sees_all: bool,
+}
+
 struct Waiting {
     session_id: i64,
     query_id: i64,
     /// Whether the service has executed all that was committed before the read. A standby may not.
     is_current: bool,
     read: FeedRead,
+    consumer: Consumer,
     deadline: Nanos,
 }
 
@@ -43,6 +52,7 @@ pub(crate) struct Reads {
     /// Set while all wait for the event after this one.
     idle_at: Option<i64>,
     page: Vec<u8>,
+    selection: Vec<u8>,
 }
 
 impl Reads {
@@ -52,13 +62,25 @@ impl Reads {
     }
 
     /// Returns false if too many reads wait.
-    pub(crate) fn add(&mut self, query: &ServiceQuery<'_>, read: FeedRead, now: Nanos) -> bool {
+    pub(crate) fn add(
+        &mut self,
+        query: &ServiceQuery<'_>,
+        (read, consumer): (FeedRead, Consumer),
+        now: Nanos,
+    ) -> bool {
         let &ServiceQuery { session_id, query_id, read_position, .. } = query;
         let own = self.waiting.iter().filter(|it| it.session_id == session_id).count();
         let has_room = self.waiting.len() < WAITING_MAX && own < WAITING_OF_ONE_CLIENT_MAX;
         if has_room {
             let (is_current, deadline) = (read_position >= 0, now + HOLD_TIME);
-            self.waiting.push_back(Waiting { session_id, query_id, is_current, read, deadline });
+            self.waiting.push_back(Waiting {
+                session_id,
+                query_id,
+                is_current,
+                read,
+                consumer,
+                deadline,
+            });
             self.idle_at = None;
         }
         has_room
@@ -96,13 +118,19 @@ impl Reads {
             };
             let (status, payload) = match page {
                 Ok((status, Mark { number, checksum, time }, bytes)) => {
+                    // Hidden events count too, because they take time.
+                    sent += bytes.len();
+                    let (status, bytes) = it.select(status, bytes, &mut self.selection);
                     let page = FeedPage { number, time, newest, checksum, status, bytes };
                     encode_into(&page, &mut self.page);
+                    sent += self.page.len() - bytes.len();
                     (AnswerStatus::Answered, &self.page[..])
                 }
-                Err(reason) => (AnswerStatus::Unavailable, reason.as_bytes()),
+                Err(reason) => {
+                    sent += reason.len();
+                    (AnswerStatus::Unavailable, reason.as_bytes())
+                }
             };
-            sent += payload.len();
             let Waiting { session_id, query_id, .. } = *it;
             !send(&ServiceAnswer { session_id, query_id, log_position: -1, status, payload })
         });
@@ -111,6 +139,24 @@ impl Reads {
             + if self.waiting.is_empty() || sent == 0 { pause.max(ROUND_INTERVAL) } else { pause };
         self.next_round = Some(due);
         Work::done(count - self.waiting.len()).due(due)
+    }
+}
+
+impl Waiting {
+    /// Leaves out the events that the consumer may not see.
+    fn select<'a>(
+        &self,
+        status: PageStatus,
+        stored: &'a [u8],
+        selection: &'a mut Vec<u8>,
+    ) -> (PageStatus, &'a [u8]) {
+        let Consumer { reader, sees_all } = &self.consumer;
+        match self.read.start {
+            Start::File => (status, stored),
+            Start::Newest if *sees_all && *reader == Reader::Gateway => (PageStatus::SEES_ALL, &[]),
+            _ if reader.select(stored, selection) => (PageStatus::SELECTED, selection),
+            _ => (status, stored),
+        }
     }
 }
 
@@ -193,8 +239,9 @@ mod tests {
     #[test]
     fn a_member_whose_state_is_in_doubt_does_not_deny_an_event() {
         let read = FeedRead { magic: 0, number: 1, checksum: 7, start: Start::Place, offset: 0 };
+        let (consumer, deadline) = (Consumer { reader: Reader::All, sees_all: true }, Nanos(0));
         let read =
-            Waiting { session_id: 1, query_id: 1, is_current: true, read, deadline: Nanos(0) };
+            Waiting { session_id: 1, query_id: 1, is_current: true, read, consumer, deadline };
         let mut tail = Tail::default();
         assert!(matches!(look_up(&read, &tail, None), Lookup::Page(PageStatus::OtherHistory, ..)));
         tail.is_in_doubt = true;

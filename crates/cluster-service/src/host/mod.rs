@@ -8,6 +8,7 @@ mod disk;
 pub(crate) mod failures;
 mod held;
 mod past;
+mod questions;
 pub(crate) mod read_ahead;
 mod running_time;
 pub(crate) mod session;
@@ -41,7 +42,6 @@ use crate::fingerprints::{Gate, State};
 use crate::host::failures::Failures;
 use crate::host::read_ahead::ReadAhead;
 use crate::host::session::{Session, Sessions};
-use crate::interface::query::{Query, QueryError};
 use crate::managed::{self, HandlerMark, Managed, panic_text};
 use crate::requests::Requests;
 use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
@@ -309,22 +309,6 @@ impl Host {
             work = service.do_background_work(cluster, now);
         });
         work
-    }
-
-    /// Lets the service answer a query. If the service panics, the outer error is the text of the
-    /// panic. The service continues after a panic, because the call cannot have changed its state.
-    pub(crate) fn query(
-        &self,
-        query: &Query<'_>,
-        answer: &mut Vec<u8>,
-    ) -> Result<Result<(), QueryError>, String> {
-        catch_unwind(AssertUnwindSafe(|| self.service.query(query, answer)))
-            .map_err(|panic| panic_text(&*panic))
-    }
-
-    /// False if the service panics.
-    pub(crate) fn agrees(&self, ask: impl FnOnce(&dyn ClusteredService) -> bool) -> bool {
-        catch_unwind(AssertUnwindSafe(|| ask(&*self.service))).unwrap_or(false)
     }
 
     /// Sets the role of this member. If it has changed, informs the service.

@@ -8,14 +8,15 @@ use std::path::Path;
 use runtime::event_log::printable;
 use runtime::files::Files;
 use wire::cluster::rules::{
-    LimitState, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport, SKIPPED_MAX,
+    LimitState, RANDOM_FORMAT, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport, SKIPPED_MAX,
+    SecretReport,
 };
 use wire::position::Position;
 
 pub use super::handler_mark::{HandlerMark, unfinished_handlers};
-use crate::StateHasher;
 use crate::disk::{Store, Visit};
 use crate::requests::Requests;
+use crate::{Query, QueryError, StateHasher};
 
 /// In the cluster directory: a log position or a [`skipped_value`] in each line. `coracle skip`
 /// writes it.
@@ -92,6 +93,24 @@ pub trait Managed {
     /// Returns false if the service cannot do that.
     fn freeze(&mut self) -> bool {
         false
+    }
+    /// Whether the leader should give it a new secret for its random values.
+    fn wants_secret(&self) -> bool {
+        false
+    }
+    /// Whether this principal may also read the private events of others.
+    fn shows_all_events(&self, principal: &[u8]) -> bool {
+        let _ = principal;
+        false
+    }
+    /// Answers a query for the rows of tables, which changes no state; `None` for other queries.
+    fn read_tables(
+        &mut self,
+        query: &Query<'_>,
+        answer: &mut Vec<u8>,
+    ) -> Option<Result<(), QueryError>> {
+        let _ = (query, answer);
+        None
     }
 }
 
@@ -203,6 +222,10 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         refusal: &refusal.as_bytes()[..refusal.len().min(REFUSAL_LENGTH_MAX)],
     };
     requests.push(&report, position);
+    // An earlier module does not know this message.
+    if service.format() >= RANDOM_FORMAT {
+        requests.push(&SecretReport { is_wanted: service.wants_secret() }, position);
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What a service gets and returns in [`ClusteredService::query`](crate::ClusteredService::query).
 
+use cluster_client::FeedPlace;
 use wire::position::Position;
 
 /// A client's request to read the state of the service.
@@ -9,13 +10,31 @@ pub struct Query<'a> {
     pub(crate) principal: &'a [u8],
     pub(crate) position: Position,
     pub(crate) time: i64,
+    pub(crate) arrival_ms: i64,
+    pub(crate) feed_place: FeedPlace,
+    pub(crate) is_operator: bool,
 }
 
 impl<'a> Query<'a> {
     /// Creates a query for a test. Its principal is empty, and its position and time are 0.
     #[must_use]
     pub const fn new(message: &'a [u8]) -> Self {
-        Self { message, principal: &[], position: Position(0), time: 0 }
+        Self {
+            message,
+            principal: &[],
+            position: Position(0),
+            time: 0,
+            arrival_ms: 0,
+            feed_place: FeedPlace::OLDEST,
+            is_operator: false,
+        }
+    }
+
+    /// The same query at this time and place, for a test.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn at(self, arrival_ms: i64, feed_place: FeedPlace) -> Self {
+        Self { arrival_ms, feed_place, ..self }
     }
 
     /// The same query from a client with this principal.
@@ -46,6 +65,26 @@ impl<'a> Query<'a> {
     #[must_use]
     pub const fn time(&self) -> i64 {
         self.time
+    }
+
+    /// When the query has arrived by the cluster's clock, in milliseconds since 1970. Unlike
+    /// [`Query::time`], it also advances while the log is idle.
+    #[must_use]
+    pub const fn arrival_ms(&self) -> i64 {
+        self.arrival_ms
+    }
+
+    /// The place after the last event that the service has emitted.
+    #[must_use]
+    pub const fn feed_place(&self) -> FeedPlace {
+        self.feed_place
+    }
+
+    /// Whether the client's key has the role `operator`.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_of_operator(&self) -> bool {
+        self.is_operator
     }
 }
 

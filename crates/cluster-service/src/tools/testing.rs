@@ -37,6 +37,8 @@ pub struct TestCluster<S> {
     /// Why the service failed, if it did. A service that has failed is not called any more, as in a
     /// container.
     pub failure: Option<String>,
+    /// The principal of all sessions; empty by default. Tests set it.
+    pub principal: String,
     position: i64,
     sessions: Vec<ClusterSessionId>,
     gauges: Gauges,
@@ -45,6 +47,7 @@ pub struct TestCluster<S> {
 /// Accepts all messages to open sessions, and stores them.
 struct Recorder<'a> {
     sessions: &'a [ClusterSessionId],
+    principal: &'a str,
     sent: &'a mut Vec<(ClusterSessionId, Vec<u8>)>,
 }
 
@@ -73,7 +76,7 @@ impl Egress for Recorder<'_> {
     }
 
     fn principal(&self, session: ClusterSessionId) -> Option<&[u8]> {
-        self.sessions.contains(&session).then_some(&[])
+        self.sessions.contains(&session).then_some(self.principal.as_bytes())
     }
 }
 
@@ -107,6 +110,7 @@ impl<S: ClusteredService> TestCluster<S> {
             events: Vec::new(),
             closing: Vec::new(),
             failure: None,
+            principal: String::new(),
             position: 0,
             sessions: Vec::new(),
             gauges: Gauges::default(),
@@ -238,7 +242,8 @@ impl<S: ClusteredService> TestCluster<S> {
             service_id: 0,
         };
         let mut requests = Requests::default();
-        let mut egress = Recorder { sessions: &self.sessions, sent: &mut self.sent };
+        let mut egress =
+            Recorder { sessions: &self.sessions, principal: &self.principal, sent: &mut self.sent };
         let (gauges, mut tail) = (&mut self.gauges, Tail::default());
         let mut cluster =
             Cluster::new(&event, &mut requests, &mut egress, gauges, &mut self.failure)

@@ -113,6 +113,7 @@ impl LogEvent {
                 Some(Signal::SetLimit(limit, value)) => {
                     format!("an operator sets {} = {value}", limit.name())
                 }
+                Some(Signal::Secret(_)) => "the leader adds to the secret".to_string(),
                 _ => format!("timer {} expires", timer.0),
             },
             Self::NewTerm(term) => {

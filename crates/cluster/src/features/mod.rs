@@ -60,7 +60,7 @@ features! { |member, start|
     transfer: transfer::Transfer => new(member, start.now);
     state_hash: state_hash::StateHashes => default();
     fingerprints: fingerprints::Fingerprints => default();
-    rules: rules::Rules => default();
+    rules: rules::Rules => new(start.ports);
     replacement: replacement::ReplacementExchange => from(start.replacements);
     snapshot_join: snapshot_join::Join => new(member, start.ports, start.join, &start.archive);
     progress: progress::ProgressWatch => default();

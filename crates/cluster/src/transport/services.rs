@@ -18,7 +18,7 @@ use wire::cluster::feed::FeedSources;
 use wire::cluster::files::FileMessage;
 use wire::cluster::fingerprint::{Failed, FingerprintMessage, StateVote};
 use wire::cluster::retention::SnapshotCommand;
-use wire::cluster::rules::{ReleaseReport, RulesReport};
+use wire::cluster::rules::{ReleaseReport, RulesReport, SecretReport};
 use wire::cluster::snapshot_join::LaterSnapshotMessage;
 use wire::cluster::state_hash::StateHash;
 use wire::counters::{CounterId, CounterTypeId};
@@ -138,6 +138,8 @@ pub struct Services {
     /// The last report of a typed service.
     rules: Option<Vec<u8>>,
     release: Vec<u8>,
+    /// Whether the typed service has last asked for a new secret.
+    pub(crate) wants_secret: bool,
     /// Whether a container has asked from where to copy events.
     pub(crate) wants_feed_sources: bool,
     pub(crate) files: ServiceFiles,
@@ -162,6 +164,7 @@ impl Services {
             wants_reload: false,
             rules: None,
             release: Vec::new(),
+            wants_secret: false,
             wants_feed_sources: false,
             files: ServiceFiles::default(),
             later_snapshot: VecDeque::new(),
@@ -178,6 +181,7 @@ impl Services {
         mut on_error: impl FnMut(ServicesError),
     ) -> usize {
         let Self { assembler, containers, queries, state_hashes, rules, release, .. } = self;
+        let wants_secret = &mut self.wants_secret;
         state_hashes.drain(..state_hashes.len().saturating_sub(STATE_HASHES_MAX));
         self.subscription.controlled_poll(FRAGMENT_LIMIT, |fragment| {
             assembler.on_fragment_controlled(fragment, |message| {
@@ -196,6 +200,10 @@ impl Services {
                     }
                     Ok(None) if ReleaseReport::decode(message.payload()).is_ok() => {
                         message.payload().clone_into(release);
+                    }
+                    Ok(None) if SecretReport::decode(message.payload()).is_ok() => {
+                        let report = SecretReport::decode(message.payload());
+                        *wants_secret = report.is_ok_and(|it| it.is_wanted);
                     }
                     Ok(None)
                         if matches!(

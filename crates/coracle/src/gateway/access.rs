@@ -1,4 +1,4 @@
-//! Who may call: tokens, client certificates and the origins of web pages.
+//! Who may call: tokens, users, client certificates and the origins of web pages.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use wire::numbered::envelope::is_gateway;
 
 use super::problem::Problem;
 use super::tls::Tls;
-use super::{GatewayOptions, Shared, lock, report};
+use super::{GatewayOptions, Shared, lock, report, users};
 
 pub(super) const ANONYMOUS: &str = "anonymous";
 const TOKEN_LENGTH_MIN: usize = 16;
@@ -40,15 +40,39 @@ pub(super) struct Caller {
 #[derive(Clone)]
 pub(super) enum Proof {
     None,
-    Token { hash: Vec<u8> },
-    Certificate { expiry_s: u64 },
+    Token {
+        hash: Vec<u8>,
+    },
+    Certificate {
+        expiry_s: u64,
+    },
+    /// With the digest of the key that has signed it.
+    Jwt {
+        expiry_ms: i64,
+        key: [u8; 32],
+    },
+}
+
+impl Proof {
+    /// How much of `span` passes until a JWT expires.
+    pub(super) fn lasts(&self, span: Duration) -> Duration {
+        let Self::Jwt { expiry_ms, .. } = self else { return span };
+        span.min(Duration::from_millis(expiry_ms.saturating_sub(now_ms()).max(0).cast_unsigned()))
+    }
+}
+
+fn now_ms() -> i64 {
+    os::clock::now().epoch.as_millis()
 }
 
 impl Access {
-    pub(super) fn new([tokens, certificate, key, authorities]: &Files) -> Result<Self, String> {
+    pub(super) fn new(
+        [tokens, certificate, key, authorities]: &Files,
+        options: &GatewayOptions,
+    ) -> Result<Self, String> {
         let tokens = tokens
             .as_ref()
-            .map(|(path, text)| read_tokens(text).map_err(|it| format!("{path}, {it}")));
+            .map(|(path, text)| read_tokens(text, options).map_err(|it| format!("{path}, {it}")));
         let tls = match certificate {
             Some(it) => Some(Tls::new(it, key.as_ref().unwrap_or(it), authorities.as_ref())?),
             None if key.is_none() && authorities.is_none() => None,
@@ -92,7 +116,10 @@ pub(super) fn read_files(it: &GatewayOptions, earlier: &Files) -> Result<Files, 
 }
 
 /// Errors never quote a line, which may have a token.
-fn read_tokens(text: &str) -> Result<BTreeMap<Vec<u8>, Arc<str>>, String> {
+fn read_tokens(
+    text: &str,
+    options: &GatewayOptions,
+) -> Result<BTreeMap<Vec<u8>, Arc<str>>, String> {
     let mut names = BTreeMap::new();
     for (number, line) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
         // Files that were joined have a byte order mark in the middle.
@@ -100,7 +127,7 @@ fn read_tokens(text: &str) -> Result<BTreeMap<Vec<u8>, Arc<str>>, String> {
         let words: Vec<_> = line.split_whitespace().take_while(|it| !it.starts_with('#')).collect();
         let rule = match words[..] {
             [] => continue,
-            [name, _] if !is_name(name) => "the name is reserved, or exceeds 255 bytes",
+            [name, _] if !is_name(name, options) => "the name is reserved, or exceeds 255 bytes",
             [name, _] if name.ends_with([':', ',', ';', '"']) => {
                 "expected NAME TOKEN, without punctuation after the name"
             }
@@ -116,8 +143,10 @@ fn read_tokens(text: &str) -> Result<BTreeMap<Vec<u8>, Arc<str>>, String> {
     Ok(names)
 }
 
-pub(super) fn is_name(name: &str) -> bool {
-    name.len() <= 255 && name != ANONYMOUS && !is_gateway(name.as_bytes())
+/// Whether a token or a certificate may have this name.
+pub(super) fn is_name(name: &str, options: &GatewayOptions) -> bool {
+    let is_of_user = options.has_users() && name.starts_with(users::PREFIX);
+    name.len() <= 255 && name != ANONYMOUS && !is_gateway(name.as_bytes()) && !is_of_user
 }
 
 fn hash(token: &[u8]) -> Vec<u8> {
@@ -159,7 +188,7 @@ impl Watch {
     }
 
     fn apply(&mut self, shared: &Shared, files: Files) -> Result<(), String> {
-        let access = Access::new(&files)?;
+        let access = Access::new(&files, &shared.options)?;
         if let [_, Some(expired)] = access.warnings(&files)
             && !shared.access().has_expired()
         {
@@ -179,7 +208,7 @@ impl Watch {
 
 impl Shared {
     /// A token takes precedence over the `certified` name of the connection, which may be a proxy.
-    pub(super) fn authenticate(
+    pub(super) async fn authenticate(
         &self,
         headers: &HeaderMap,
         token_in_url: Option<&str>,
@@ -188,12 +217,11 @@ impl Shared {
         let bearer = headers.get(AUTHORIZATION).and_then(|it| it.as_bytes().split_at_checked(7));
         let bearer = bearer.filter(|it| it.0.eq_ignore_ascii_case(b"bearer "));
         let token = bearer.map(|it| it.1.trim_ascii()).or_else(|| token_in_url.map(str::as_bytes));
-        let token_hash = token.filter(|_| self.options.token_file.is_some()).map(hash);
         let is_open = self.options.anonymous || !self.options.has_authentication();
-        let caller = match (token_hash, certified) {
-            (Some(hash), _) => {
-                let name = self.access().names.get(&hash).cloned().ok_or("the token is not known");
-                name.map(|name| Caller { name, proof: Proof::Token { hash } })
+        let caller = match (token.filter(|_| self.options.has_tokens()), certified) {
+            (Some(token), _) => {
+                let result = self.look_up(token).await;
+                return result.inspect_err(|_| self.metrics.refused_tokens.add(1));
             }
             (None, Some(caller)) => self.check_proof(caller).map(|()| caller.clone()),
             (None, None) if is_open => Ok(Caller { name: ANONYMOUS.into(), proof: Proof::None }),
@@ -204,6 +232,16 @@ impl Shared {
         caller.map_err(|it| Problem::new(401, it))
     }
 
+    async fn look_up(&self, token: &[u8]) -> Result<Caller, Problem> {
+        let hash = hash(token);
+        let name = self.access().names.get(&hash).cloned();
+        match (name, &self.users) {
+            (Some(name), _) => Ok(Caller { name, proof: Proof::Token { hash } }),
+            (None, Some(users)) => Box::pin(self.identify(users, token, hash)).await,
+            (None, None) => Err(Problem::new(401, "the token is not known")),
+        }
+    }
+
     /// For connections that outlast their token or certificate.
     pub(super) fn check_proof(&self, caller: &Caller) -> Result<(), &'static str> {
         match &caller.proof {
@@ -212,6 +250,10 @@ impl Shared {
             }
             Proof::Certificate { expiry_s } if UnixTime::now().as_secs() > *expiry_s => {
                 Err("the certificate has expired")
+            }
+            Proof::Jwt { expiry_ms, .. } if now_ms() >= *expiry_ms => Err("the token has expired"),
+            Proof::Jwt { key, .. } if !self.users.as_ref().is_some_and(|it| it.has_key(key)) => {
+                Err("the identity provider has withdrawn the token's key")
             }
             _ => Ok(()),
         }
@@ -224,7 +266,7 @@ impl Shared {
         let matches = |it: &str| it == "*" || is_same_origin(it, text);
         // Some libraries name the gateway itself. So does a page whose name resolves to the
         // gateway, which is harmless only if that page needs a token.
-        let needs_token = self.options.token_file.is_some() && !self.options.anonymous;
+        let needs_token = self.options.has_tokens() && !self.options.anonymous;
         let host = headers.get(HOST).and_then(|it| it.to_str().ok()).filter(|_| needs_token);
         let is_own = host.zip(text.split_once("://")).is_some_and(|(host, it)| host == it.1);
         match is_own || self.options.listed_origins().any(matches) {
@@ -263,6 +305,10 @@ fn is_same_origin(listed: &str, sent: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read_tokens(text: &str) -> Result<BTreeMap<Vec<u8>, Arc<str>>, String> {
+        super::read_tokens(text, &GatewayOptions::default())
+    }
 
     #[test]
     fn a_byte_order_mark_is_no_part_of_a_name() {

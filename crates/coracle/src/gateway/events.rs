@@ -1,31 +1,23 @@
-//! The feed as server-sent events. All consumers near its end share one read, and its text.
+//! The feed as server-sent events, after a copy of tables if the consumer asks for one.
 
-use std::collections::VecDeque;
-use std::fmt::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Bytes, Frame};
 use hyper::header::{CACHE_CONTROL, HeaderName};
-use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use wire::cluster::tables::{NOT_ALLOWED, TOO_MANY_COPIES};
 
 use super::access::Caller;
 use super::budget::parts;
 use super::problem::Problem;
 use super::routes::{Response, set, whole};
 use super::server::Peer;
-use super::{HEARTBEAT_INTERVAL, Shared, lock};
-use crate::{ConnectionError, FeedEvent, FeedPlace};
+use super::{HEARTBEAT_INTERVAL, Shared, list};
+use crate::{ConnectionError, FeedError, FeedPlace, TableCopy};
 
-/// Reads at a time, for consumers that are new or behind.
-const READS_MAX: usize = 16;
-const RECENT_BYTES_MAX: usize = 4 << 20;
-/// Pages that nobody extends are dropped, because no read would show a restore of the cluster.
-const UNWATCHED_MAX: Duration = Duration::from_secs(1);
 /// The kernel of a consumer takes more data only when the consumer has read a large part of its
 /// buffer. One that reads slowly and steadily therefore seems to read nothing for minutes.
 const SEND_TIMEOUT: Duration = Duration::from_secs(600);
@@ -34,85 +26,56 @@ const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the service is asked again whether a caller may read.
 const PERMISSION_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The answer to one read.
-struct Page {
-    text: Bytes,
-    /// The place before each event, and where its text begins.
-    starts: Vec<(FeedPlace, usize)>,
-    end: FeedPlace,
-}
-
-pub(super) struct Recent {
-    pages: Mutex<Pages>,
-    changes: watch::Sender<()>,
-    reads: Semaphore,
-}
-
-#[derive(Default)]
-struct Pages {
-    /// Consecutive, up to `end`.
-    list: VecDeque<Page>,
-    bytes: usize,
-    end: Option<FeedPlace>,
-    is_extending: bool,
-    extended_at: Option<Instant>,
+/// Where a stream begins.
+pub(super) enum Beginning {
+    After(FeedPlace),
+    /// The names of tables, joined by commas.
+    Copy(String),
 }
 
 struct Consumer {
     shared: Arc<Shared>,
     caller: Caller,
+    /// Until all its rows are sent.
+    copy: Option<TableCopy>,
     place: FeedPlace,
+    /// Whether events of others have moved the place since the consumer last got it.
+    has_untold_place: bool,
     permitted_at: Instant,
-}
-
-impl Default for Recent {
-    fn default() -> Self {
-        Self {
-            pages: Mutex::default(),
-            changes: watch::Sender::new(()),
-            reads: Semaphore::new(READS_MAX),
-        }
-    }
+    sees_all: bool,
+    has_met_private_event: bool,
 }
 
 pub(super) async fn subscribe(
     peer: &Peer,
     caller: Caller,
-    place: FeedPlace,
+    beginning: Beginning,
 ) -> Result<Response, Problem> {
     let (shared, tcp) = (&peer.shared, peer.tcp.clone());
-    let mut consumer =
-        Consumer { shared: Arc::clone(shared), caller, place, permitted_at: Instant::now() };
     // The first page comes before the headers, so that a wrong place gets its status.
-    let first =
-        timeout(shared.timeout, consumer.begin()).await.map_err(|_| shared.unavailable())??;
+    let begun = timeout(shared.timeout, Consumer::begin(shared, caller, beginning)).await;
+    let (consumer, first) = begun.map_err(|_| shared.unavailable())??;
     // This fails only if the peer has left.
     let _ = tcp.set_send_timeout(SEND_TIMEOUT.max(shared.timeout));
-    let opening = Bytes::from(opening((place == FeedPlace::NEWEST).then_some(consumer.place)));
     let rest = stream::unfold(Some(consumer), |consumer| async {
         let mut consumer = consumer?;
         let shared = Arc::clone(&consumer.shared);
         let next = tokio::select! {
             biased;
             () = shared.draining() => return None,
-            next = timeout(HEARTBEAT_INTERVAL, consumer.next()) => next,
+            next = consumer.next_or_heartbeat() => next,
         };
-        Some(
-            match shared
-                .check_proof(&consumer.caller)
-                .map_err(|cause| Problem::new(401, cause))
-                .and_then(|()| next.unwrap_or_else(|_| Ok(":\n".into())))
-            {
-                Ok(text) => (text, Some(consumer)),
-                Err(problem) => {
-                    (format!("event: problem\ndata: {}\n", problem.json()).into(), None)
-                }
-            },
-        )
+        let proof = shared.check_proof(&consumer.caller).map_err(|cause| Problem::new(401, cause));
+        Some(match proof.and(next) {
+            Ok(texts) => (texts, Some(consumer)),
+            Err(problem) => {
+                (vec![format!("event: problem\ndata: {}\n", problem.json()).into()], None)
+            }
+        })
     });
     let rest = rest.take_until(async move { tcp.closed().await });
-    let frames =
-        stream::iter([opening, first]).chain(rest).flat_map(|text| stream::iter(parts(text)));
+    let texts = stream::iter([first]).chain(rest);
+    let frames = texts.flat_map(|texts| stream::iter(texts.into_iter().flat_map(parts)));
     let frames = frames.map(|part| Ok(Frame::data(part)));
     let mut response = whole(200, "text/event-stream; charset=utf-8", "")
         .map(|_| StreamBody::new(frames).boxed_unsync());
@@ -121,161 +84,131 @@ pub(super) async fn subscribe(
     Ok(response)
 }
 
-/// A consumer that begins at the end needs that place, or it would miss what happens while it
-/// reconnects. Some libraries drop a block without data, and others take it for an empty event. So
-/// the place is an event of its own kind, and `retry` belongs to whichever block comes first.
-fn opening(end: Option<FeedPlace>) -> String {
-    let start = end.map(|end| format!("id: {end}\nevent: start\ndata: \"{end}\"\n\n"));
-    format!("retry: 500\n{}", start.unwrap_or_default())
+/// Tells a consumer a place at which it has no event. Some libraries drop a block without data, and
+/// others take it for an empty event. So the place is an event of its own kind.
+fn place_event(kind: &str, place: FeedPlace) -> Bytes {
+    format!("id: {place}\nevent: {kind}\ndata: \"{place}\"\n\n").into()
 }
 
 impl Consumer {
-    async fn begin(&mut self) -> Result<Bytes, Problem> {
-        let newest = self.ask_permission().await?;
-        if [newest, FeedPlace::NEWEST, FeedPlace::after(newest.number())].contains(&self.place) {
-            self.place = newest;
-            return Ok(Bytes::new());
+    /// Also returns the first texts. `retry` belongs to whichever block comes first.
+    async fn begin(
+        shared: &Arc<Shared>,
+        caller: Caller,
+        beginning: Beginning,
+    ) -> Result<(Self, Vec<Bytes>), Problem> {
+        let (newest, sees_all) = shared.ask_permission(&caller).await?;
+        let mut this = Self {
+            shared: Arc::clone(shared),
+            caller,
+            copy: None,
+            place: newest,
+            has_untold_place: false,
+            permitted_at: Instant::now(),
+            sees_all,
+            has_met_private_event: false,
+        };
+        let mut texts = vec![Bytes::from("retry: 500\n")];
+        match beginning {
+            // Otherwise the consumer would miss what happens while it reconnects.
+            Beginning::After(FeedPlace::NEWEST) => texts.push(place_event("start", newest)),
+            Beginning::After(place)
+                if [newest, FeedPlace::after(newest.number())].contains(&place) => {}
+            Beginning::After(place) => {
+                this.place = place;
+                texts.extend(this.next().await?);
+            }
+            Beginning::Copy(tables) => {
+                let names = serde_json::Value::from_iter(list(&tables));
+                texts.push(format!("event: copy\ndata: {names}\n\n").into());
+                this.copy = Some(TableCopy::new(list(&tables)));
+                texts.extend(this.next().await?);
+            }
         }
-        self.next().await
+        Ok((this, texts))
     }
 
-    /// Returns the end of the feed.
-    async fn ask_permission(&mut self) -> Result<FeedPlace, Problem> {
-        let _turn = self.shared.recent.reads.acquire().await;
-        let page = Box::pin(read(&self.shared, &self.caller, FeedPlace::NEWEST)).await?;
-        self.permitted_at = Instant::now();
-        Ok(page.end)
+    /// Returns at the latest when a heartbeat is due, or when the caller's proof ends.
+    async fn next_or_heartbeat(&mut self) -> Result<Vec<Bytes>, Problem> {
+        let deadline = Instant::now() + self.caller.proof.lasts(HEARTBEAT_INTERVAL);
+        while Instant::now() < deadline
+            && let Ok(texts) = timeout_at(deadline, self.next()).await
+        {
+            if !texts.as_ref().is_ok_and(Vec::is_empty) {
+                return texts;
+            }
+            tokio::task::consume_budget().await;
+        }
+        // With an old place, a consumer that reconnects might be too late for events of others.
+        Ok(vec![match std::mem::take(&mut self.has_untold_place) {
+            true => place_event("cursor", self.place),
+            false => ":\n".into(),
+        }])
     }
 
     /// Loses nothing if it is dropped.
-    async fn next(&mut self) -> Result<Bytes, Problem> {
+    async fn next(&mut self) -> Result<Vec<Bytes>, Problem> {
+        if self.copy.is_some() {
+            return Box::pin(self.next_rows()).await;
+        }
         if self.permitted_at.elapsed() > PERMISSION_INTERVAL {
-            self.ask_permission().await?;
+            self.renew_permission().await?;
         }
-        let Self { shared, caller, place, .. } = self;
-        let (mut changes, mut turn) = (shared.recent.changes.subscribe(), None);
-        loop {
-            let is_at_end = {
-                let mut pages = lock(&shared.recent.pages);
-                if !pages.is_extending
-                    && pages.extended_at.is_some_and(|it| it.elapsed() > UNWATCHED_MAX)
-                {
-                    *pages = Pages::default();
-                }
-                if let Some(text) = pages.advance(place) {
-                    return Ok(text);
-                }
-                if pages.end == Some(*place) && !std::mem::replace(&mut pages.is_extending, true) {
-                    tokio::spawn(extend(Arc::clone(shared), caller.clone(), *place));
-                }
-                pages.end == Some(*place)
-            };
-            if is_at_end {
-                turn = None;
-                let _ = changes.changed().await;
-            } else if turn.is_none() {
-                turn = shared.recent.reads.acquire().await.ok();
-            } else {
-                break;
-            }
-        }
-        let mut page = Box::pin(read(shared, caller, *place)).await?;
-        // Without room, the consumer stays at its place and gets a heartbeat.
-        let Ok(memory) = shared.memory.lease(&caller.name, page.text.len()) else {
-            drop((turn, page));
+        // Without room, the consumer stays at its place.
+        let Some((page, first)) = self.shared.page_after(&self.caller, self.place).await? else {
             sleep(ROOM_INTERVAL).await;
-            return Ok(":\n".into());
+            return Ok(Vec::new());
         };
-        page.text = memory.attach(page.text.into());
-        let mut pages = lock(&shared.recent.pages);
-        if !pages.is_extending && pages.end.is_none_or(|end| end.number() < page.end.number()) {
-            *pages = Pages { end: Some(page.end), ..Pages::default() };
+        // The version that has brought private events may also let this caller read all of them.
+        if page.has_private_events() && !self.has_met_private_event {
+            self.renew_permission().await?;
+            self.has_met_private_event = true;
         }
-        *place = page.end;
-        Ok(page.text)
-    }
-}
-
-impl Pages {
-    fn advance(&self, place: &mut FeedPlace) -> Option<Bytes> {
-        let page =
-            self.list.get(self.list.partition_point(|it| it.end.number() <= place.number()))?;
-        let (_, start) = page.starts.iter().find(|it| it.0 == *place)?;
-        *place = page.end;
-        Some(page.text.slice(start..))
-    }
-}
-
-/// Reads the next page for all who wait. After an error, each of them reads for itself.
-async fn extend(shared: Arc<Shared>, caller: Caller, place: FeedPlace) {
-    let page = loop {
-        match read(&shared, &caller, place).await {
-            Ok(page) if page.text.is_empty() && shared.recent.changes.receiver_count() > 0 => {}
-            result => break result.ok().filter(|page| !page.text.is_empty()),
+        let (texts, has_last) = page.text_for((!self.sees_all).then_some(&self.caller.name), first);
+        if std::mem::replace(&mut self.place, page.end).number() != page.end.number() {
+            self.has_untold_place = !has_last;
         }
-    };
-    // Slow consumers keep a page after it has left the list. It counts for no caller.
-    let page = page.and_then(|page| {
-        let memory = shared.memory.lease(&Arc::default(), page.text.len()).ok()?;
-        Some(Page { text: memory.attach(page.text.into()), ..page })
-    });
-    let mut pages = lock(&shared.recent.pages);
-    if let Some(page) = page {
-        (pages.end, pages.is_extending) = (Some(page.end), false);
-        pages.bytes += page.text.len();
-        pages.extended_at = Some(Instant::now());
-        pages.list.push_back(page);
-        while pages.bytes > RECENT_BYTES_MAX
-            && let Some(oldest) = pages.list.pop_front()
-        {
-            pages.bytes -= oldest.text.len();
+        Ok(texts)
+    }
+
+    async fn renew_permission(&mut self) -> Result<(), Problem> {
+        self.sees_all = self.shared.ask_permission(&self.caller).await?.1;
+        self.permitted_at = Instant::now();
+        Ok(())
+    }
+
+    /// No row has an id, so a consumer that reconnects before the last one gets a new copy.
+    async fn next_rows(&mut self) -> Result<Vec<Bytes>, Problem> {
+        let Self { shared, caller, copy: Some(copy), .. } = self else { return Ok(Vec::new()) };
+        let link = shared.link(Instant::now() + shared.timeout).await?;
+        if !link.traits.is_typed {
+            return Err(Problem::new(501, "only a typed service has tables to copy"));
         }
-    } else {
-        *pages = Pages::default();
-    }
-    shared.recent.changes.send_replace(());
-}
-
-async fn read(shared: &Shared, caller: &Caller, mut place: FeedPlace) -> Result<Page, Problem> {
-    let link = shared.link(Instant::now() + shared.timeout).await?;
-    let answer =
-        match link.connection.query_async(&link.wrap(&caller.name, &[], &place.query())?).await {
-            Err(ConnectionError::QueryRefused { reason }) => return Err(Problem::new(403, reason)),
-            answer => answer?,
-        };
-    let (mut before, mut text, mut starts) = (place, String::new(), Vec::new());
-    for FeedEvent { place, payload, .. } in place.advance(&answer)? {
-        starts.push((std::mem::replace(&mut before, place), text.len()));
-        write_event(&mut text, place, &payload);
-    }
-    shared.metrics.events.add(starts.len() as u64);
-    Ok(Page { text: text.into(), starts, end: place })
-}
-
-/// No payload can end its event or set a field: each of its lines is data.
-fn write_event(text: &mut String, place: FeedPlace, payload: &[u8]) {
-    let _ = writeln!(text, "id: {place}");
-    let is_plain = |it: &&str| it.bytes().all(|byte| byte >= b' ' || b"\n\t".contains(&byte));
-    match str::from_utf8(payload).ok().filter(is_plain) {
-        Some(plain) => plain.split('\n').for_each(|line| text.extend(["data: ", line, "\n"])),
-        None => text.extend(["event: base64\ndata: ", &BASE64_STANDARD.encode(payload), "\n"]),
-    }
-    text.push('\n');
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_payload_stays_data() {
+        let query = link.wrap(&caller.name, &[], copy.query().unwrap_or_default())?;
+        let query = async move { link.connection.query_async(&query).await };
+        let answer = shared.quota_of(caller).query(query).await.map_err(copy_problem)?;
         let mut text = String::new();
-        for payload in ["a\n\nid: 9", "\r"] {
-            write_event(&mut text, FeedPlace::after(1), payload.as_bytes());
+        copy.advance(&answer)?
+            .iter()
+            .for_each(|row| text.extend(["event: row\ndata: ", row, "\n\n"]));
+        let mut texts = vec![shared.memory.lease(&caller.name, text.len())?.attach(text.into())];
+        if let Some(place) = copy.place() {
+            (self.place, self.copy) = (place, None);
+            texts.push(place_event("start", place));
         }
-        assert_eq!(
-            text,
-            "id: 1\ndata: a\ndata: \ndata: id: 9\n\nid: 1\nevent: base64\ndata: DQ==\n\n"
-        );
+        Ok(texts)
+    }
+}
+
+fn copy_problem(error: ConnectionError) -> Problem {
+    match error {
+        ConnectionError::QueryRefused { reason } if reason == NOT_ALLOWED => {
+            Problem::new(403, reason)
+        }
+        ConnectionError::QueryRefused { reason } if reason == TOO_MANY_COPIES => {
+            Problem::new(503, reason)
+        }
+        ConnectionError::QueriesUnsupported => Problem::new(503, FeedError::CopyLost.to_string()),
+        error => error.into(),
     }
 }

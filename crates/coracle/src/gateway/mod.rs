@@ -11,16 +11,19 @@ mod calls;
 mod events;
 mod link;
 mod metered;
-mod metrics;
+pub(crate) mod metrics;
 mod openapi;
+mod pages;
 mod problem;
 mod quota;
+mod recent;
 mod routes;
 mod server;
 mod socket;
 mod tcp;
 mod tls;
 mod turn;
+mod users;
 
 use std::io;
 use std::net::SocketAddr;
@@ -37,9 +40,12 @@ use crate::connection::DriverChoice;
 pub use crate::options::gateway_options::GatewayOptions;
 use access::Access;
 use budget::Budget;
+use users::Users;
 
 /// Proxies close connections that are silent for 30 s.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
+/// Anyone who reaches the port can be refused, so not each one gets a line.
+const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A running gateway. Dropping it refuses new connections, and waits until the requests in flight
 /// are answered, for at most [`GatewayOptions::timeout`].
@@ -56,6 +62,7 @@ struct Shared {
     timeout: Duration,
     idle_timeout: Duration,
     access: Mutex<Arc<Access>>,
+    users: Option<Users>,
     cluster: watch::Sender<link::State>,
     is_draining: watch::Sender<bool>,
     connections: Arc<Semaphore>,
@@ -63,9 +70,9 @@ struct Shared {
     seats: Arc<Budget>,
     memory: Arc<Budget>,
     quotas: calls::Quotas,
-    recent: events::Recent,
+    recent: recent::Recent,
     metrics: metrics::Metrics,
-    /// When a refused handshake was last reported.
+    /// When a refused handshake or token was last reported.
     refusal_reported_at: Mutex<Option<Instant>>,
 }
 
@@ -85,7 +92,8 @@ impl Gateway {
         connect.check_for(members).map_err(|error| fail(error.to_string()))?;
         check(&options).map_err(fail)?;
         let files = access::read_files(&options, &access::Files::default()).map_err(fail)?;
-        let access = Access::new(&files).map_err(fail)?;
+        let access = Access::new(&files, &options).map_err(fail)?;
+        let users = Users::new(&options).map_err(fail)?;
         let listener = server::bind(&options).map_err(fail)?;
         // A node needs the rest.
         options.max_connections =
@@ -94,6 +102,7 @@ impl Gateway {
             timeout: duration(options.timeout),
             idle_timeout: duration(options.idle_timeout),
             access: Mutex::new(Arc::new(access)),
+            users,
             cluster: watch::Sender::new(link::State::new(members)),
             is_draining: watch::Sender::new(false),
             connections: Arc::new(Semaphore::new(options.max_connections)),
@@ -104,7 +113,7 @@ impl Gateway {
             ),
             memory: Budget::new("bytes", options.max_memory, options.has_authentication()),
             quotas: calls::Quotas::default(),
-            recent: events::Recent::default(),
+            recent: recent::Recent::default(),
             metrics: metrics::Metrics::default(),
             refusal_reported_at: Mutex::default(),
             options,
@@ -120,6 +129,7 @@ impl Gateway {
             };
             runtime.spawn(link::keep(Arc::clone(&shared), members.to_string(), connect));
             runtime.spawn(access::reload(Arc::clone(&shared), files));
+            runtime.spawn(users::refresh(Arc::clone(&shared)));
             thread::Builder::new().spawn(move || {
                 runtime.block_on(server::run(&shared, listener));
                 runtime.shutdown_timeout(Duration::from_secs(1));
@@ -163,6 +173,21 @@ impl Shared {
         Arc::clone(&lock(&self.access))
     }
 
+    fn report_refusal(&self, text: &str) {
+        let mut reported_at = lock(&self.refusal_reported_at);
+        if reported_at.is_none_or(|it| it.elapsed() >= REFUSAL_REPORT_INTERVAL) {
+            *reported_at = Some(Instant::now());
+            drop(reported_at);
+            report(text);
+        }
+    }
+
+    /// Why the gateway cannot serve its callers.
+    fn trouble(&self) -> Option<String> {
+        let without_keys = self.users.as_ref().filter(|it| it.key_count() == 0);
+        self.cluster.borrow().trouble.clone().or_else(|| without_keys?.trouble())
+    }
+
     async fn draining(&self) {
         let _ = self.is_draining.subscribe().wait_for(|it| *it).await;
     }
@@ -170,14 +195,19 @@ impl Shared {
 
 impl GatewayOptions {
     const fn has_authentication(&self) -> bool {
-        self.token_file.is_some() || self.tls_client_ca.is_some()
+        self.has_tokens() || self.tls_client_ca.is_some()
+    }
+
+    const fn has_tokens(&self) -> bool {
+        self.token_file.is_some() || self.has_users()
+    }
+
+    const fn has_users(&self) -> bool {
+        !self.jwt_issuer.is_empty()
     }
 
     fn listed_origins(&self) -> impl Iterator<Item = &str> {
-        self.origins
-            .split(',')
-            .map(|it| it.trim().trim_end_matches('/'))
-            .filter(|it| !it.is_empty())
+        list(&self.origins).map(|it| it.trim_end_matches('/'))
     }
 }
 
@@ -193,7 +223,11 @@ fn check(it: &GatewayOptions) -> Result<(), String> {
             return Err(format!("{name}={value}: expected {} to {}", range.start(), range.end()));
         }
     }
-    for (name, value) in [("timeout", it.timeout), ("idle.timeout", it.idle_timeout)] {
+    for (name, value) in [
+        ("timeout", it.timeout),
+        ("idle.timeout", it.idle_timeout),
+        ("jwt.refresh", it.jwt_refresh),
+    ] {
         if !(100..=86_400_000).contains(&value.as_millis()) {
             return Err(format!(
                 "{name}={:?}: expected 100ms to 86400s, with a unit",
@@ -209,6 +243,11 @@ fn check(it: &GatewayOptions) -> Result<(), String> {
         }
         None => Ok(()),
     }
+}
+
+/// The items of an option or a parameter that joins them by commas.
+fn list(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|it| !it.is_empty())
 }
 
 fn duration(span: Nanos) -> Duration {

@@ -46,6 +46,7 @@ impl From<FeedError> for Problem {
             FeedError::InvalidPlace(_) => 400,
             FeedError::OtherHistory { .. } => 409,
             FeedError::TooLate { .. } => 410,
+            FeedError::CopyLost => 503,
             _ => 502,
         };
         Self::new(status, error.to_string())

@@ -11,9 +11,10 @@ use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
 use tokio::time::{Instant, timeout};
 
-use super::access::Caller;
+use super::access::{Caller, Proof};
 use super::budget::{PART_BYTES, parts};
 use super::calls::{Kind, Room};
+use super::events::Beginning;
 use super::problem::Problem;
 use super::server::{LINGER, Peer};
 use super::{Shared, events, openapi, socket};
@@ -92,34 +93,63 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
     if !allowed.split(", ").any(|method| request.method() == method) {
         return Err(Problem::new(405, format!("{path} takes {allowed}")));
     }
-    let authenticate = |token: Option<String>| {
-        shared.authenticate(headers, token.as_deref(), peer.certified.as_ref())
-    };
-    let caller = |token| authenticate(token).and_then(|it| peer.admit(&it).map(|()| it));
     match path {
-        "/health" if shared.cluster.borrow().trouble.is_some() => Err(shared.unavailable()),
-        "/health" => Ok(whole(200, JSON, "{\"status\":200}\n")),
+        "/health" => match shared.trouble() {
+            Some(cause) => Err(Problem::new(503, cause)),
+            None => Ok(whole(200, JSON, "{\"status\":200}\n")),
+        },
         // The types of a service are only for those who may call it.
-        "/openapi.json" => match authenticate(None) {
+        "/openapi.json" => match authenticate(peer, headers, None).await {
             Ok(caller) => Ok(whole(200, JSON, Box::pin(shared.description(&caller)).await?)),
             Err(_) => Ok(whole(200, JSON, openapi::GENERAL)),
         },
-        "/metrics" => authenticate(None)
-            .map(|_| whole(200, "text/plain; version=0.0.4", shared.metrics_text())),
+        "/metrics" => match authenticate(peer, headers, None).await?.proof {
+            Proof::Jwt { .. } => Err(Problem::new(403, "users may not read the metrics")),
+            _ => Ok(whole(200, "text/plain; version=0.0.4", shared.metrics_text())),
+        },
         // Browsers cannot set headers for these two.
-        "/socket" => socket::upgrade(peer, caller(parameter(request, "access_token"))?, request),
+        "/socket" => {
+            let token =
+                socket::token_in_protocols(request).or_else(|| parameter(request, "access_token"));
+            socket::upgrade(peer, admit(peer, headers, token).await?, request)
+        }
         "/feed" => {
             shared.check_host(headers)?;
-            let caller = caller(parameter(request, "access_token"))?;
-            let last = headers.get("last-event-id").filter(|it| !it.is_empty());
-            let last = last.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
-            let place = last.or_else(|| parameter(request, "after"));
-            Box::pin(events::subscribe(peer, caller, place.as_deref().unwrap_or("newest").parse()?))
-                .await
+            let token = parameter(request, "access_token");
+            let caller = admit(peer, headers, token).await?;
+            let beginning = beginning(request)?;
+            Box::pin(events::subscribe(peer, caller, beginning)).await
         }
-        "/query" => call(shared, &caller(None)?, Kind::Query, request).await,
-        _ => call(shared, &caller(None)?, Kind::Request(&key(headers)?), request).await,
+        "/query" => call(shared, &admit(peer, headers, None).await?, Kind::Query, request).await,
+        _ => {
+            let caller = admit(peer, headers, None).await?;
+            call(shared, &caller, Kind::Request(&key(headers)?), request).await
+        }
     }
+}
+
+async fn authenticate(
+    peer: &Peer,
+    headers: &HeaderMap,
+    token: Option<String>,
+) -> Result<Caller, Problem> {
+    peer.shared.authenticate(headers, token.as_deref(), peer.certified.as_ref()).await
+}
+
+/// Also counts the connection for its caller.
+async fn admit(peer: &Peer, headers: &HeaderMap, token: Option<String>) -> Result<Caller, Problem> {
+    let caller = authenticate(peer, headers, token).await?;
+    peer.admit(&caller).map(|()| caller)
+}
+
+/// A consumer that has a place has its copy already.
+fn beginning(request: &Request) -> Result<Beginning, Problem> {
+    let last = request.headers().get("last-event-id").filter(|it| !it.is_empty());
+    let last = last.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+    Ok(match (last.or_else(|| parameter(request, "after")), parameter(request, "copy")) {
+        (None, Some(tables)) => Beginning::Copy(tables),
+        (place, _) => Beginning::After(place.as_deref().unwrap_or("newest").parse()?),
+    })
 }
 
 fn parameter(request: &Request, name: &str) -> Option<String> {

@@ -13,13 +13,13 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::access::Caller;
 use super::budget::Lease;
 use super::problem::Problem;
 use super::tcp::Tcp;
-use super::{GatewayOptions, Shared, lock, report, routes, tls};
+use super::{GatewayOptions, Shared, lock, routes, tls};
 
 const HEAD_BYTES_MAX: usize = 32 << 10;
 const BACKLOG: i32 = 4096;
@@ -29,10 +29,8 @@ const SURPLUS_MAX: usize = 64;
 /// For how long the rest of a refused request is read. A socket that is closed with unread bytes
 /// resets its connection, and the peer may then lose the refusal.
 pub(super) const LINGER: Duration = Duration::from_millis(500);
-/// Anyone who reaches the port can fail a handshake, so not each one gets a line.
-const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// One connection, for as long as HTTP or a WebSocket uses it.
@@ -92,8 +90,8 @@ pub(super) fn bind(options: &GatewayOptions) -> Result<std::net::TcpListener, St
     let is_local = addresses.iter().all(|it| it.ip().is_loopback());
     if !is_local && !options.has_authentication() && !options.anonymous {
         return Err(format!(
-            "anyone who reaches {text} could call the service: set token.file or tls.client.ca, \
-             or allow that with the option anonymous (docs/operating/gateway.md)"
+            "anyone who reaches {text} could call the service: set token.file, jwt.issuer or \
+             tls.client.ca, or allow that with the option anonymous (docs/operating/gateway.md)"
         ));
     }
     let listener = std::net::TcpListener::bind(&addresses[..]).map_err(fail)?;
@@ -136,20 +134,18 @@ async fn open(peer: &mut Peer, address: SocketAddr) -> Option<Box<dyn Stream>> {
     let Some(acceptor) = acceptor else { return Some(Box::new(socket)) };
     let stream = timeout(shared.timeout, Box::pin(acceptor.accept(socket))).await.ok()?;
     let stream = stream.inspect_err(|error| on_failed_handshake(shared, address, error)).ok()?;
-    peer.certified =
-        stream.get_ref().1.peer_certificates().and_then(|it| tls::caller_in(it.first()?));
+    peer.certified = stream
+        .get_ref()
+        .1
+        .peer_certificates()
+        .and_then(|it| tls::caller_in(it.first()?, &shared.options));
     Some(Box::new(stream))
 }
 
 fn on_failed_handshake(shared: &Shared, address: SocketAddr, error: &io::Error) {
     let Some(cause) = tls::refusal(error) else { return };
     shared.metrics.refused_handshakes.add(1);
-    let mut reported_at = lock(&shared.refusal_reported_at);
-    if reported_at.is_none_or(|it| it.elapsed() >= REFUSAL_REPORT_INTERVAL) {
-        *reported_at = Some(Instant::now());
-        drop(reported_at);
-        report(&format!("the TLS handshake with {address} has failed: {cause}"));
-    }
+    shared.report_refusal(&format!("the TLS handshake with {address} has failed: {cause}"));
 }
 
 async fn serve(mut peer: Peer, address: SocketAddr) {

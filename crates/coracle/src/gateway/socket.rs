@@ -17,6 +17,7 @@ use futures_util::stream::{self, SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Bytes;
+use hyper::header::SEC_WEBSOCKET_PROTOCOL;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::sync::Semaphore;
@@ -34,15 +35,16 @@ use super::budget::{Lease, PART_BYTES};
 use super::calls::{Call, Kind, Room};
 use super::metered::{Meter, Metered};
 use super::problem::Problem;
-use super::routes::{Request, Response};
+use super::routes::{Request, Response, set};
 use super::server::{LINGER, Peer};
-use super::{HEARTBEAT_INTERVAL, Shared};
+use super::{HEARTBEAT_INTERVAL, Shared, list};
 
 /// The gateway reads no more from a socket while this many of its calls are unanswered.
 const IN_FLIGHT_MAX: usize = 1024;
 /// A refused call has no lease, so it counts as this many.
 const REFUSAL_WEIGHT: u32 = 16;
 const ID_LENGTH_MAX: usize = 64;
+const TOKEN_PROTOCOL: &str = "bearer";
 
 type Socket<'a> = WebSocketStream<Metered<'a, TokioIo<Upgraded>>>;
 
@@ -76,13 +78,24 @@ struct Calls<'a> {
     places: Semaphore,
 }
 
+/// The offer `bearer, TOKEN` is how a browser sends a token outside the URL.
+pub(super) fn token_in_protocols(request: &Request) -> Option<String> {
+    let offers = request.headers().get_all(SEC_WEBSOCKET_PROTOCOL).iter();
+    let offers = offers.flat_map(|it| list(it.to_str().unwrap_or_default()));
+    offers.skip_while(|it| *it != TOKEN_PROTOCOL).nth(1).map(str::to_string)
+}
+
 pub(super) fn upgrade(
     peer: &Arc<Peer>,
     caller: Caller,
     request: &mut Request,
 ) -> Result<Response, Problem> {
     let response = create_response_with_body(request, UnsyncBoxBody::default);
-    let response = response.map_err(|error| Problem::new(400, error.to_string()))?;
+    let mut response = response.map_err(|error| Problem::new(400, error.to_string()))?;
+    // A browser closes the socket unless the answer names one of the protocols that it has offered.
+    if token_in_protocols(request).is_some() {
+        set(&mut response, SEC_WEBSOCKET_PROTOCOL, TOKEN_PROTOCOL);
+    }
     let memory = peer.shared.memory.lease(&caller.name, 0)?;
     let (peer, upgrading) = (Arc::clone(peer), hyper::upgrade::on(request));
     tokio::spawn(async move {
@@ -120,7 +133,7 @@ impl Calls<'_> {
             let next = tokio::select! {
                 biased;
                 () = &mut draining => break (CloseCode::Away, "the gateway ends"),
-                next = timeout(interval, source.next()) => next,
+                next = timeout(self.caller.proof.lasts(interval), source.next()) => next,
             };
             silence = if next.is_err() { silence + interval } else { Duration::ZERO };
             if let Err(cause) = shared.check_proof(&self.caller) {

@@ -15,6 +15,7 @@ use x509_cert::der::{Any, Decode as _, Tag, Tagged as _};
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
 
+use super::GatewayOptions;
 use super::access::{Caller, Proof, is_name};
 
 const NOT_VERSION_3: &str = "expected a certificate of X.509 version 3: issue it with an \
@@ -58,10 +59,14 @@ pub(super) fn refusal(error: &io::Error) -> Option<String> {
     Some(if text.contains("UnsupportedCertVersion") { NOT_VERSION_3.to_string() } else { text })
 }
 
+// `ring` has no post-quantum key exchange, but the driver needs this library anyway.
+#[allow(deprecated)]
+pub(super) fn provider() -> Arc<crypto::CryptoProvider> {
+    Arc::new(crypto::ring::default_provider())
+}
+
 fn acceptor(chain: &File, key: &File, authorities: Option<&File>) -> Result<TlsAcceptor, String> {
-    // `ring` has no post-quantum key exchange, but the driver needs this library anyway.
-    #[allow(deprecated)]
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = provider();
     let mut verifier = WebPkiClientVerifier::no_client_auth();
     if let Some(file) = authorities {
         let mut roots = RootCertStore::empty();
@@ -108,7 +113,7 @@ fn text_of(value: &Any) -> Option<String> {
 }
 
 /// The common name of a verified certificate, or else its first DNS name, URI or mail address.
-pub(super) fn caller_in(certificate: &[u8]) -> Option<Caller> {
+pub(super) fn caller_in(certificate: &[u8], options: &GatewayOptions) -> Option<Caller> {
     let content = x509_cert::Certificate::from_der(certificate).ok()?.tbs_certificate;
     let attributes = content.subject.0.iter().flat_map(|it| it.0.iter());
     let name: Arc<str> = match attributes.rev().find(|it| it.oid == COMMON_NAME) {
@@ -122,5 +127,5 @@ pub(super) fn caller_in(certificate: &[u8]) -> Option<Caller> {
     };
     let proof =
         Proof::Certificate { expiry_s: content.validity.not_after.to_unix_duration().as_secs() };
-    is_name(&name).then_some(Caller { name, proof })
+    is_name(&name, options).then_some(Caller { name, proof })
 }

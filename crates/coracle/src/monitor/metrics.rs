@@ -407,17 +407,20 @@ mod tests {
         std::fs::read_to_string(path).unwrap()
     }
 
+    #[cfg(feature = "gateway")]
     #[test]
     fn the_dashboard_and_the_alert_rules_use_only_metrics_that_exist() {
         let dashboard = read_document("monitoring/grafana-dashboard.json");
         serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
         for text in [dashboard, read_document("monitoring/alerts.yml")] {
-            let (used, existing) = (names_in(&text), names_in(&all_metrics()));
+            let (used, mut existing) = (names_in(&text), names_in(&all_metrics()));
+            existing.extend(crate::gateway::metrics::reference().map(|it| it.0));
             assert!(used.len() > 10);
             assert_eq!(used.difference(&existing).collect::<Vec<_>>(), [""; 0]);
         }
     }
 
+    #[cfg(feature = "gateway")]
     #[test]
     fn the_reference_has_every_metric() {
         let text = all_metrics();
@@ -428,6 +431,11 @@ mod tests {
             let labels = labels.filter(|it| !["cluster_id", "member_id"].contains(it));
             [code([name]), code(labels), help.to_string()]
         });
+        let of_gateway = crate::gateway::metrics::reference();
+        let of_gateway =
+            of_gateway.map(|(name, label, help)| [code([&*name]), code([label]), help.into()]);
+        let mut rows: Vec<_> = rows.chain(of_gateway).collect();
+        rows.sort_by_key(|row| row[0].trim_matches('`').to_string());
         assert_tables("metrics", [table_of(["metric", "further labels", "value"], rows)]);
     }
 

@@ -21,6 +21,19 @@ runtime::config! {
         tls_key: Option<PathBuf> = None, "coracle.gateway.tls.key";
         /// PEM file with the authorities whose client certificates name callers.
         tls_client_ca: Option<PathBuf> = None, "coracle.gateway.tls.client.ca";
+        /// The claim `iss` of the JWTs of users (docs/operating/users.md). Join several spellings
+        /// of one provider by commas.
+        jwt_issuer: String = String::new(), "coracle.gateway.jwt.issuer";
+        /// The audiences of which a JWT has to name one, joined by commas.
+        jwt_audience: String = String::new(), "coracle.gateway.jwt.audience";
+        /// The claim that names the audience.
+        jwt_audience_claim: String = "aud".to_string(), "coracle.gateway.jwt.audience.claim";
+        /// File or address with the provider's keys. If unset, the first issuer is asked for it.
+        jwt_keys: String = String::new(), "coracle.gateway.jwt.keys";
+        /// PEM file with the authorities of the provider's certificate, in place of the host's.
+        jwt_ca: Option<PathBuf> = None, "coracle.gateway.jwt.ca";
+        /// Time until the provider is asked for its keys again, unless a token names a new one.
+        jwt_refresh: Nanos = Nanos::from_secs(300), "coracle.gateway.jwt.refresh";
         /// Whether to admit callers without a token or certificate, on any address.
         anonymous: bool = false, "coracle.gateway.anonymous";
         /// Origins of the web pages that may call, joined by commas, or `*`.

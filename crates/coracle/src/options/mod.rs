@@ -2,6 +2,7 @@
 
 pub(crate) mod backup_configuration;
 pub(crate) mod directory_warning;
+pub mod flags;
 #[cfg_attr(not(feature = "gateway"), allow(unreachable_pub))]
 pub(crate) mod gateway_options;
 pub mod keys;

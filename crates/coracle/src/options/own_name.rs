@@ -117,6 +117,10 @@ impl Workers for SubstitutingWorkers {
     fn stopwatch(&self) -> runtime::Nanos {
         self.inner.stopwatch()
     }
+
+    fn entropy(&self) -> Option<u64> {
+        self.inner.entropy()
+    }
 }
 
 struct SubstitutingBackground {

@@ -1,94 +1,93 @@
 //! [`ProgramArguments`]: the command line of a program whose `main` function is
 //! [`run_service`](crate::run_service) or [`run_service_container`](crate::run_service_container).
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use clap::{Args as _, FromArgMatches as _};
 use cluster_service::RESTART_NEEDED;
+use runtime::config::OptionRow;
 
+use crate::options::flags::{NodeFlags, PropertyFlags, has_extension};
+use crate::options::node_options::NodeOptions;
 use crate::options::properties::{GivenOptions, Sources};
 
-/// The syntax of the command line, for error messages.
+/// The error of a program without any arguments.
 pub(crate) const USAGE: &str = "expected arguments: [FILE.toml] [FILE.properties ...] \
-                                [NAME=VALUE ...] [--strict] [--print-configuration] \
-                                [--replace | --standby ENDPOINTS | --promote [--force]]";
+                                [NAME=VALUE ...], or the flags that --help lists";
 
 /// The files, properties and flags on a command line.
 #[derive(Debug)]
 pub(crate) struct ProgramArguments {
     /// The configuration file of the node.
     pub(crate) file: Option<PathBuf>,
+    /// What the flags set instead of that file.
+    pub(crate) keys: NodeOptions,
     pub(crate) sources: Sources,
     /// Whether the program prints its configuration and exits.
     pub(crate) is_print_only: bool,
+    /// Whether it lists all options and exits.
+    pub(crate) is_list_only: bool,
+}
+
+/// The flags of `coracle node`, for a program with this name.
+pub(crate) fn command(name: &str) -> clap::Command {
+    let usage = format!("{name} [OPTIONS] [FILE.toml] [FILE.properties ...] [NAME=VALUE ...]");
+    let help = "The configuration file (docs/reference/configuration.md), files with Aeron's \
+                property names (docs/reference/options.md), and single properties as NAME=VALUE";
+    NodeFlags::augment_args(clap::Command::new("program"))
+        .mut_arg("files", |it| it.help(help).long_help(None))
+        .override_usage(usage)
+        .no_binary_name(true)
+        .args_override_self(true)
 }
 
 impl ProgramArguments {
-    /// The arguments and the environment of this process.
-    pub(crate) fn of_process() -> Result<Self, Box<dyn std::error::Error>> {
-        let text = |argument: std::ffi::OsString| {
-            argument
-                .into_string()
-                .map_err(|it| format!("argument {}: expected UTF-8", it.display()))
-        };
-        let arguments = std::env::args_os().skip(1).map(text).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self::parse(arguments, Sources::environment())?)
+    /// The arguments and the environment of this process, whose program has this name.
+    pub(crate) fn of_process(name: &str) -> Result<Self, String> {
+        Self::parse(name, std::env::args_os().skip(1), Sources::environment())
     }
 
-    /// Adds the arguments to `sources`. A file is the configuration file if its name ends with
-    /// `.toml`, or if it is the first file and its name does not end with `.properties`.
+    /// Adds the arguments to `environment`. Beyond the rules of `coracle node`, a property needs no
+    /// `-D`, and the first file is the configuration file unless its name ends with `.properties`.
     pub(crate) fn parse(
-        arguments: impl IntoIterator<Item = String>,
-        sources: Sources,
+        name: &str,
+        arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+        environment: Sources,
     ) -> Result<Self, String> {
-        let mut parsed = Self { file: None, sources, is_print_only: false };
-        let mut arguments = arguments.into_iter();
-        let (mut promotes, mut is_forced) = (false, false);
-        while let Some(argument) = arguments.next() {
-            let sources = &mut parsed.sources;
-            match argument.as_str() {
-                "--strict" => sources.is_strict = true,
-                "--replace" => sources.properties.push("coracle.cluster.replace=true".into()),
-                "--standby" => {
-                    let members = arguments.next().ok_or("--standby needs host:port,...")?;
-                    sources.properties.push(format!("coracle.standby.of={members}"));
+        // The caller prints one line.
+        let line = |error: clap::Error| {
+            let text = error.to_string();
+            let paragraphs = text.split("\n\n").take_while(|it| !it.starts_with("Usage:"));
+            let lines = paragraphs.map(|it| it.split_whitespace().collect::<Vec<_>>().join(" "));
+            lines.collect::<Vec<_>>().join("; ").trim_start_matches("error: ").to_string()
+        };
+        let matches = command(name).try_get_matches_from(arguments).map_err(line)?;
+        let mut flags = NodeFlags::from_arg_matches(&matches).map_err(line)?;
+        let (given, places) =
+            (&mut flags.properties, |id| matches.indices_of(id).into_iter().flatten());
+        let mut properties: BTreeMap<_, _> =
+            places("properties").zip(given.properties.drain(..)).collect();
+        for (place, path) in places("files").zip(std::mem::take(&mut given.files)) {
+            let is_first = flags.config.is_none() && given.files.is_empty();
+            match path.to_str().filter(|text| text.contains('=') && !Path::new(text).is_file()) {
+                Some(text) => drop(properties.insert(place, text.to_string())),
+                None if is_first
+                    && !["toml", "properties"].iter().any(|it| has_extension(&path, it)) =>
+                {
+                    flags.config = Some(path);
                 }
-                "--promote" => promotes = true,
-                "--force" => is_forced = true,
-                "--print-configuration" => parsed.is_print_only = true,
-                "-D" => sources.properties.push(arguments.next().ok_or("-D needs NAME=VALUE")?),
-                flag if flag.starts_with("-D") => sources.properties.push(flag[2..].to_string()),
-                flag if flag.starts_with('-') => return Err(format!("{flag}: {USAGE}")),
-                text if text.contains('=') && !Path::new(text).is_file() => {
-                    sources.properties.push(argument);
-                }
-                _ => parsed.add_file(argument.into())?,
+                None => given.files.push(path),
             }
         }
-        if promotes {
-            let value = if is_forced { "force" } else { "true" };
-            parsed.sources.properties.push(format!("coracle.standby.promote={value}"));
-        } else if is_forced {
-            return Err("--force needs --promote".to_string());
-        }
-        Ok(parsed)
-    }
-
-    fn add_file(&mut self, path: PathBuf) -> Result<(), String> {
-        let has_extension =
-            |expected: &str| path.extension().is_some_and(|it| it.eq_ignore_ascii_case(expected));
-        let is_first = self.file.is_none() && self.sources.files.is_empty();
-        if !has_extension("toml") && (has_extension("properties") || !is_first) {
-            self.sources.files.push(path);
-        } else if let Some(first) = &self.file {
-            let (first, second) = (first.display(), path.display());
-            return Err(format!("{first} and {second}: expected only one configuration file"));
-        } else {
-            self.file = Some(path);
-        }
-        Ok(())
+        given.properties = properties.into_values().collect();
+        let (is_print_only, is_list_only) = (given.print_configuration, given.options);
+        let (file, keys, sources) = flags.sources(environment)?;
+        Ok(Self { file, keys, sources, is_print_only, is_list_only })
     }
 
     /// Writes the warnings to standard error. Writes `configuration` to standard output if
@@ -98,6 +97,14 @@ impl ProgramArguments {
         if self.is_print_only || given.is_printed_at_start() {
             let _ = io::stdout().write_all(configuration.as_bytes());
         }
+    }
+}
+
+/// Does what `--options` asks for.
+pub(crate) fn print_options(rows: &[OptionRow]) -> Result<(), Box<dyn std::error::Error>> {
+    match io::stdout().write_all(PropertyFlags::list(rows).as_bytes()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(()),
     }
 }
 
@@ -149,7 +156,7 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<ProgramArguments, String> {
-        ProgramArguments::parse(line.split(' ').map(str::to_string), Sources::default())
+        ProgramArguments::parse("orders", line.split(' '), Sources::default())
     }
 
     #[test]
@@ -180,6 +187,18 @@ mod tests {
         let parsed = parse("a=1 -Db=2 -D c=x.toml --strict --print-configuration").unwrap();
         assert_eq!(parsed.sources.properties, ["a=1", "b=2", "c=x.toml"]);
         assert!(parsed.sources.is_strict && parsed.is_print_only && parsed.file.is_none());
-        assert_eq!(parse("--help").unwrap_err(), format!("--help: {USAGE}"));
+        assert_eq!(parse("-Da=1 a=2 -Da=3").unwrap().sources.properties, ["a=1", "a=2", "a=3"]);
+    }
+
+    #[test]
+    fn a_program_takes_the_flags_of_a_node() {
+        let parsed = parse("--config=n.toml --member-id=2 --hosts a,b,c --monitor 9100").unwrap();
+        assert_eq!((parsed.file, parsed.keys.member_id), (Some("n.toml".into()), Some(2)));
+        assert_eq!(parsed.keys.hosts.unwrap(), ["a", "b", "c"]);
+        assert_eq!(parsed.sources.properties, ["coracle.monitor.address=9100"]);
+        for (line, expected) in [("--member-di=2", "'--member-id'"), ("--member-id=x", "'x'")] {
+            let error = parse(line).unwrap_err();
+            assert!(error.contains(expected) && !error.contains('\n'), "{error}");
+        }
     }
 }

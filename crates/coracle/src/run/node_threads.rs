@@ -24,9 +24,9 @@ use crate::monitor::{EventFormat, Monitor, MonitorOptions, Observer, Place};
 use crate::options::node_configuration::NodeConfiguration;
 use crate::options::node_configuration::promotion::Change;
 use crate::options::node_configuration::run_options::RunOptions;
-use crate::options::node_options::{MEMBERS, NodeOptions};
+use crate::options::node_options::MEMBERS;
 use crate::options::own_name::with_reachable_names;
-use crate::options::program_arguments::{ProgramArguments, USAGE};
+use crate::options::program_arguments::{ProgramArguments, USAGE, print_options};
 use crate::run::driver_threads::{DriverStartError, ThreadLayout};
 use crate::run::relief_thread::ReliefThread;
 use crate::run::service_program::ServiceProgram;
@@ -334,7 +334,7 @@ fn plan_threads(
 }
 
 /// The `main` function of a program that runs one service:
-/// `PROGRAM [FILE.toml] [FILE.properties ...] [NAME=VALUE ...] [--strict] [--print-configuration]`.
+/// `PROGRAM [FILE.toml] [FILE.properties ...] [NAME=VALUE ...]`, and the flags of `coracle node`.
 ///
 /// docs/reference/configuration.md describes the TOML file, and docs/reference/options.md the other
 /// arguments and the environment. The program runs until the cluster is shut down, or a signal asks
@@ -363,8 +363,11 @@ pub(crate) fn run_node<const COUNT: usize>(
     if crate::replay::is_requested() {
         return crate::replay::serve(services().into());
     }
-    let arguments = ProgramArguments::of_process()?;
-    let (file, flags) = (arguments.file.as_deref(), NodeOptions::default());
+    let arguments = ProgramArguments::of_process(&program.name)?;
+    if arguments.is_list_only {
+        return print_options(&NodeConfiguration::options());
+    }
+    let (file, flags) = (arguments.file.as_deref(), arguments.keys.clone());
     let mut merged = NodeConfiguration::merge(file, flags, &arguments.sources)?;
     if std::env::args_os().len() <= 1 && merged.given.last(MEMBERS).is_none() {
         return Err(USAGE.into());

@@ -18,7 +18,7 @@ use crate::monitor::EventFormat;
 use crate::options::node_configuration::merged::MergedOptions;
 use crate::options::node_configuration::run_options::RunOptions;
 use crate::options::node_options::{MEMBER_ID, MEMBERS, NodeOptions, NodeOptionsError};
-use crate::options::program_arguments::ProgramArguments;
+use crate::options::program_arguments::{ProgramArguments, print_options};
 use crate::options::properties::{
     DerivedValues, GivenOptions, OptionsError, Origin, aeron, options_of_all, set_in_all,
 };
@@ -196,7 +196,10 @@ pub(crate) fn run_container(
     if crate::replay::is_requested() {
         return crate::replay::serve_only(service());
     }
-    let arguments = ProgramArguments::of_process()?;
+    let arguments = ProgramArguments::of_process(&program.name)?;
+    if arguments.is_list_only {
+        return print_options(&ContainerOptions::rows());
+    }
     let (options, mut given) = configure(&arguments)?;
     let configuration = given.configuration_with(&options.derived_values(&arguments));
     arguments.report(&mut given, &configuration);
@@ -263,9 +266,9 @@ fn configure(
     let given = GivenOptions::read(&arguments.sources, &aeron::SERVICE, ContainerOptions::rows())?;
     let file = arguments.file.as_deref();
     let MergedOptions { options: mut keys, mut given, .. } =
-        MergedOptions::new(given, file, NodeOptions::default(), str::to_string)?;
+        MergedOptions::new(given, file, arguments.keys.clone(), str::to_string)?;
     let mut options = ContainerOptions::default();
-    if file.is_some() {
+    if file.is_some() || arguments.keys != NodeOptions::default() {
         // If `aeron.cluster.services.dir` is set, `aeron.cluster.dir` is the directory of the
         // consensus module. So the service ignores `aeron.cluster.dir`, unless this property is on
         // the command line.
@@ -309,7 +312,7 @@ mod tests {
     fn read(line: &[&str], variables: &[(&str, &str)]) -> Result<ContainerOptions, String> {
         let variables = variables.iter().map(|(name, text)| (name.to_string(), text.to_string()));
         let sources = Sources { variables: variables.collect(), ..Sources::default() };
-        let arguments = ProgramArguments::parse(line.iter().map(ToString::to_string), sources)?;
+        let arguments = ProgramArguments::parse("orders", line, sources)?;
         configure(&arguments).map(|(options, _)| options).map_err(|error| error.to_string())
     }
 

@@ -13,28 +13,7 @@ use runtime::event_log::printable;
 use runtime::utc::utc;
 
 use crate::monitor::EventFormat;
-use crate::options::program_arguments::{exit_code, is_restart};
-
-const ARGUMENTS_HELP: &str = "\
-Arguments:
-  FILE.toml              The member's configuration: directory, member_id, hosts
-                         (docs/reference/configuration.md)
-  FILE.properties        Options with Aeron's property names (docs/reference/options.md)
-  NAME=VALUE             One such option, also as -DNAME=VALUE
-
-Options:
-  --strict               Refuse unknown options instead of warning
-  --print-configuration  Print all options with their values and sources, and exit
-  -h, --help             Print this help
-  -V, --version          Print the version
-";
-
-const NODE_FLAGS_HELP: &str = "
-Options for a lost machine or site:
-  --replace              Take the place of a member whose machine is lost
-  --standby ENDPOINTS    Run as a standby of the cluster with these members
-  --promote [--force]    Begin a new cluster from this copy
-";
+use crate::options::program_arguments::{command, exit_code, is_restart};
 
 /// A program that runs services, with the name and version that `--version` and its first log line
 /// show. [`run_service`](crate::run_service) is the short form, for a program without a version.
@@ -50,7 +29,7 @@ Options for a lost machine or site:
 /// ```
 #[derive(Clone, Debug)]
 pub struct ServiceProgram {
-    name: String,
+    pub(crate) name: String,
     version: String,
     /// `None` if only the services could tell, which `--print-configuration` does not create.
     pub(crate) is_typed: Option<bool>,
@@ -75,32 +54,24 @@ impl ServiceProgram {
         services: impl FnOnce() -> [Box<dyn ClusteredService>; COUNT],
     ) -> ExitCode {
         let purpose = "Runs a member of a cluster";
-        self.main(purpose, NODE_FLAGS_HELP, || crate::run::node_threads::run_node(self, services))
+        self.main(purpose, || crate::run::node_threads::run_node(self, services))
     }
 
     /// Runs a service beside a node in another process, as
     /// [`run_service_container`](crate::run_service_container) does.
     pub fn run_container(&self, service: impl FnOnce() -> Box<dyn ClusteredService>) -> ExitCode {
         let purpose = "Runs a service beside a node in another process";
-        self.main(purpose, "", || crate::run::service_container::run_container(self, service))
+        self.main(purpose, || crate::run::service_container::run_container(self, service))
     }
 
-    fn main(
-        &self,
-        purpose: &str,
-        further_flags: &str,
-        run: impl FnOnce() -> Result<(), Box<dyn Error>>,
-    ) -> ExitCode {
+    fn main(&self, purpose: &str, run: impl FnOnce() -> Result<(), Box<dyn Error>>) -> ExitCode {
         let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
         let has_flag =
             |names: [&str; 2]| arguments.iter().any(|it| names.map(OsString::from).contains(it));
         let text = if has_flag(["-h", "--help"]) {
-            format!(
-                "{purpose}, until the cluster is shut down or SIGINT or SIGTERM arrives.\n\n\
-                 Usage: {} [OPTIONS] [FILE.toml] [FILE.properties ...] [NAME=VALUE ...]\n\n\
-                 {ARGUMENTS_HELP}{further_flags}",
-                self.name
-            )
+            let about =
+                format!("{purpose}, until the cluster is shut down or SIGINT or SIGTERM arrives.");
+            command(&self.name).about(about).long_about(None).version("").render_help().to_string()
         } else if has_flag(["-V", "--version"]) {
             self.title() + "\n"
         } else {

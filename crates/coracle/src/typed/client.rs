@@ -11,7 +11,7 @@ use wire::numbered::envelope::KEY_WAIT;
 use typed::{Codec, Data, Events, Refusal, Reports, Service};
 
 use crate::connection::{PendingAnswer, Received, block_on};
-use crate::{ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace};
+use crate::{ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace, TableCopy};
 
 type Result<T> = std::result::Result<T, ClientError>;
 
@@ -125,6 +125,19 @@ impl<S: Service> Client<S> {
         decode(&self.connection.query_async(&self.encode(None, query)?).await?)
     }
 
+    /// Like [`ClusterConnection::read_copy`], for a copy of one table: returns keys and values.
+    pub fn read_copy<K: Data, V: Data>(&self, copy: &mut TableCopy) -> Result<Option<Vec<(K, V)>>> {
+        self.connection.read_copy(copy)?.map(decode_rows).transpose()
+    }
+
+    /// Like [`Client::read_copy`]. If the future is dropped, nothing is lost.
+    pub async fn read_copy_async<K: Data, V: Data>(
+        &self,
+        copy: &mut TableCopy,
+    ) -> Result<Option<Vec<(K, V)>>> {
+        self.connection.read_copy_async(copy).await?.map(decode_rows).transpose()
+    }
+
     fn encode(&self, key: Option<&[u8]>, value: &impl Data) -> Result<Vec<u8>> {
         typed::encode_request(self.codec, key, value).map_err(ClientError::Encode)
     }
@@ -175,6 +188,16 @@ impl<S: Reports> Client<S> {
             };
         }
     }
+}
+
+fn decode_rows<K: Data, V: Data>(rows: Vec<String>) -> Result<Vec<(K, V)>> {
+    #[derive(serde::Deserialize)]
+    struct Row<K, V> {
+        key: K,
+        value: V,
+    }
+    let rows = rows.iter().map(|text| typed::decode::<Row<K, V>>(text.as_bytes()));
+    rows.map(|row| row.map(|it| (it.key, it.value)).map_err(ClientError::Decode)).collect()
 }
 
 fn decode<T: Data>(bytes: &[u8]) -> Result<T> {

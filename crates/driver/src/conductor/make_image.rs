@@ -14,11 +14,12 @@ use super::image_plan::ImagePlan;
 use super::logs::{LogFile, Storage};
 use super::proxy::CounterOwnership;
 use super::subscriptions::SubscriptionRecord;
-use crate::config::GroupChoice;
+use crate::config::{GroupChoice, TermConfig};
 use crate::receiver::congestion::Congestion;
 use crate::receiver::connections::Connections;
 use crate::receiver::feedback_delay::{FeedbackDelay, OptimalDelay};
 use crate::receiver::image::{ImageCounters, ImageSettings, ReceiverImage};
+use crate::receiver::link::{Link, WINDOW_MAX};
 use crate::receiver::loss::LossDetector;
 use crate::receiver::report::LossReporter;
 use crate::refusal::Refusal;
@@ -62,15 +63,18 @@ impl Conductor {
             now.mono,
         );
         let is_reliable = parameters.reliable.unwrap_or(self.config.subscriptions.reliable);
+        let is_cubic = matches!(congestion, Congestion::Cubic(_));
         let delay = self.feedback_delay(subscription, plan, is_reliable);
         let description = self.describe_image(subscription, plan, window_max, is_reliable);
+        let link = self.follows_link(subscription, plan) && is_reliable && !is_cubic;
+        let link =
+            link.then(|| Link::new(window_max, WINDOW_MAX.min(shape.term_length / 2), now.mono));
         let channel = subscription.channel.clone();
         let log = self.make_image_log(plan, file, &description)?;
         let is_elastic = plan.storage == Storage::Elastic;
         let elastic =
             is_elastic.then(|| self.make_elastic((&log, file), plan.join_position(), now.mono));
         let elastic = elastic.transpose()?;
-        let is_cubic = matches!(congestion, Congestion::Cubic(_));
         let counters =
             self.image_counters(plan, first_subscription, &channel, is_cubic, counter_ids)?;
         let shared = Arc::new(ImageShared::new(
@@ -109,7 +113,18 @@ impl Conductor {
         );
         image.sender.clone_from(&plan.sender);
         let pages = elastic.as_ref().map(|elastic| elastic.pages.clone());
-        Ok((image.with_pages(pages), shared, elastic))
+        Ok((image.with_pages(pages).with_link(link), shared, elastic))
+    }
+
+    /// A window that the user has chosen stays. So does that of a multicast group, whose receivers
+    /// would all ask for the same gaps, and that of terms too short for a larger one.
+    fn follows_link(&self, subscription: &SubscriptionRecord, plan: &ImagePlan) -> bool {
+        let (parameters, window) = (&subscription.parameters, self.config.terms.receiver_window);
+        parameters.window.is_none()
+            && parameters.congestion.is_none()
+            && window == TermConfig::default().receiver_window
+            && window < plan.shape().term_length / 2
+            && !self.is_multicast_endpoint(plan.endpoint)
     }
 
     fn feedback_delay(

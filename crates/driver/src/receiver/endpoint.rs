@@ -118,6 +118,10 @@ impl Feedback for TransportFeedback<'_> {
             Ok(0) | Err(_) => self.system.increment(SystemCounter::ShortSends),
         }
     }
+
+    fn make_room(&mut self, length: usize) {
+        self.transports.iter_mut().for_each(|it| it.socket.grow_receive_buffer(length));
+    }
 }
 
 impl ReceiveEndpoint {

@@ -4,22 +4,23 @@
 //! messages and NAKs through a [`Feedback`]. The image does not use sockets itself.
 
 mod clean;
+mod gaps;
 mod status;
 
 use std::sync::Arc;
 
 use memory::counters::{Counter, CounterReader};
-use memory::log::gap::Gap;
 use memory::loss_report::LossReport;
 use runtime::elastic::ElasticPages;
 use runtime::identity::Identity;
 use runtime::{Nanos, Now};
 use wire::counters::SystemCounter;
-use wire::frame::{DataDatagram, Nak, RoundTrip, flags};
+use wire::frame::{DataDatagram, RoundTrip, flags};
 use wire::position::{Position, SessionId};
 
 use super::congestion::{Congestion, RebuildOutcome};
 use super::connections::{Connections, Origin};
+use super::link::Link;
 use super::loss::LossDetector;
 use super::nak_backoff::NakBackoff;
 use super::report::LossReporter;
@@ -27,6 +28,7 @@ use crate::messages::ImageChange;
 use crate::shared::{ImageShared, ImageState, valid_position};
 use crate::system::SystemCounters;
 pub(crate) use clean::WRITTEN_AHEAD_MAX;
+use gaps::SkippedRanges;
 use status::StatusPlan;
 
 /// No NAKs go to a sender that has been silent for this long. One that runs sends a heartbeat every
@@ -37,6 +39,9 @@ const SENDER_SILENCE: Nanos = Nanos::from_millis(500);
 pub(crate) trait Feedback {
     /// Sends one frame to one of the image's connections.
     fn send(&mut self, transport: i64, to: std::net::SocketAddr, frame: &[u8]);
+
+    /// Enlarges the receive buffers of the image's sockets, as far as the host allows.
+    fn make_room(&mut self, length: usize);
 }
 
 /// Counters that the receiver writes for one image.
@@ -80,7 +85,10 @@ pub(crate) struct ReceiverImage {
     subscribers: Vec<Subscriber>,
     connections: Connections,
     congestion: Congestion,
+    /// `None` if the window does not follow the link.
+    link: Option<Link>,
     loss: LossDetector,
+    skipped: SkippedRanges,
     nak_backoff: NakBackoff,
     reporter: LossReporter,
     status: StatusPlan,
@@ -139,7 +147,9 @@ impl ReceiverImage {
             subscribers: Vec::new(),
             connections,
             congestion,
+            link: None,
             loss,
+            skipped: SkippedRanges::default(),
             nak_backoff: NakBackoff::default(),
             reporter,
             status: StatusPlan {
@@ -169,6 +179,10 @@ impl ReceiverImage {
 
     pub(crate) fn with_pages(self, pages: Option<ElasticPages>) -> Self {
         Self { pages, ..self }
+    }
+
+    pub(crate) fn with_link(self, link: Option<Link>) -> Self {
+        Self { link, ..self }
     }
 
     /// Whether the conductor can release more pages than at the last call.
@@ -283,7 +297,19 @@ impl ReceiverImage {
         if is_new && position == self.contiguous_position {
             self.contiguous_position = end;
         }
+        self.note_arrival(position, if is_new { end - position } else { 0 }, now);
         self.raise_hwm(end);
+    }
+
+    /// Precedes the rise of the highest position, by data or by a heartbeat at `position`.
+    #[inline]
+    fn note_arrival(&mut self, position: i64, length: i64, now: Nanos) {
+        let Some(link) = &mut self.link else { return };
+        let hwm = self.counters.hwm.get();
+        link.on_data(length, (position - hwm).max(0));
+        if position > hwm && link.patience().is_some() {
+            self.skipped.add(hwm..position, now);
+        }
     }
 
     fn raise_hwm(&mut self, position: i64) {
@@ -323,6 +349,7 @@ impl ReceiverImage {
             }
         }
         self.prepare_log(position, position);
+        self.note_arrival(position, 0, now);
         self.raise_hwm(position);
     }
 
@@ -363,7 +390,9 @@ impl ReceiverImage {
         if reply.receiver_id != self.settings.receiver_id && reply.receiver_id != 0 {
             return;
         }
-        if let Congestion::Cubic(cubic) = &mut self.congestion {
+        if let Some(link) = &mut self.link {
+            link.on_reply(Nanos(reply.echo_timestamp_ns), now);
+        } else if let Congestion::Cubic(cubic) = &mut self.congestion {
             let round_trip_time =
                 now - Nanos(reply.echo_timestamp_ns) - Nanos(reply.reception_delta_ns);
             cubic.on_rtt(round_trip_time, now);
@@ -475,13 +504,21 @@ impl ReceiverImage {
             self.on_loss(gap, feedback, now.mono);
             done += 1;
         }
+        if now.mono >= self.skipped.next_due {
+            let patience = self.patience().filter(|_| !is_pointless);
+            done += self.ask_for_skipped(patience, feedback, now.mono);
+        }
         let outcome = RebuildOutcome {
             has_loss: gap_status.is_new,
             has_consumed: slowest.is_some_and(|position| position > self.status.position),
         };
         let is_forced = self.congestion.on_rebuild(outcome, now.mono);
-        if let Some(slowest) = slowest {
-            self.plan_status(slowest, is_forced);
+        match slowest {
+            Some(slowest) => self.plan_status(slowest, is_forced, now.mono),
+            None => self.link.iter_mut().for_each(Link::pause),
+        }
+        if let Some(length) = self.link.as_mut().and_then(Link::take_need_for_room) {
+            feedback.make_room(length);
         }
         done
     }
@@ -491,33 +528,14 @@ impl ReceiverImage {
         self.settings.may_be_quiet
     }
 
-    fn on_loss(&mut self, gap: Gap, feedback: &mut dyn Feedback, now: Nanos) {
-        let shape = self.shared.shape;
-        if !self.settings.is_reliable {
-            if self.shared.log.fill_gap(gap) {
-                self.system.increment(SystemCounter::LossGapFills);
-            }
-            return;
-        }
-        let (gap, earliest) =
-            if self.is_client_stream() { self.nak_backoff.on_due(gap, now) } else { (gap, now) };
-        self.loss.postpone(earliest);
-        let nak = Nak {
-            session_id: shape.session,
-            stream_id: shape.stream,
-            term_id: gap.term_id,
-            term_offset: gap.term_offset,
-            length: gap.length,
-        };
-        let frame = nak.to_bytes();
-        self.connections.for_each_live(now, |transport, to| feedback.send(transport, to, &frame));
-        self.system.increment(SystemCounter::NaksSent);
-        self.counters.naks.increment();
-    }
-
     fn request_round_trip(&mut self, feedback: &mut dyn Feedback, now: Nanos) {
-        let Congestion::Cubic(cubic) = &mut self.congestion else { return };
-        if self.state != ImageState::Active || !cubic.begin_measurement(now) {
+        let is_due = match (&mut self.link, &mut self.congestion) {
+            _ if self.state != ImageState::Active => false,
+            (Some(link), _) => link.begin_probe(now),
+            (None, Congestion::Cubic(cubic)) => cubic.begin_measurement(now),
+            (None, Congestion::Static { .. }) => false,
+        };
+        if !is_due {
             return;
         }
         let request = RoundTrip {
@@ -540,6 +558,8 @@ impl ReceiverImage {
         if self.state == ImageState::Active {
             deadline = deadline
                 .min(self.loss.next_deadline())
+                .min(self.skipped.next_due)
+                .min(self.link.as_ref().map_or(Nanos::MAX, |it| it.next_deadline()))
                 .min(self.last_packet + self.settings.liveness_timeout + Nanos(1));
             if let Congestion::Cubic(cubic) = &self.congestion {
                 deadline = deadline.min(cubic.next_deadline());

@@ -484,3 +484,45 @@ fn a_receiver_raises_the_limit_as_soon_as_a_paused_subscriber_continues() {
         image.poll();
     }
 }
+
+/// Simulated sockets do not grow by themselves.
+const ROOM: &str = "|so-rcvbuf=2m";
+
+/// The megabytes a second of a stream of 40 MB, and the driver's count of retransmitted bytes.
+fn rate_over(round_trip_ms: i64, loss: f64, parameters: &str) -> (f64, i64) {
+    const COUNT: u64 = 30_000;
+    let (mut pair, min) = (Pair::new(1), Nanos::from_micros(500 * round_trip_ms));
+    let channel = format!("aeron:udp?endpoint=10.0.0.2:20000|term-length=16m{parameters}");
+    let subscription = pair.subscriber.add_subscription(&mut pair.world, &channel);
+    let publication = pair.publisher.add_publication(&mut pair.world, &channel);
+    let mut image = pair.run_until_image(subscription);
+    let delay = sim::Delay::Uniform { min, max: min + Nanos::from_micros(200) };
+    pair.world.set_links(LinkFaults { loss, delay, ..LinkFaults::default() });
+    let began = pair.world.elapsed();
+    pair.transfer(&publication, &mut image, COUNT, 2_600);
+    let rate = image_bytes(COUNT) / (pair.world.elapsed() - began).0 as f64 * 1e3;
+    (rate, pair.publisher.system(SystemCounter::RetransmittedBytes))
+}
+
+fn image_bytes(count: u64) -> f64 {
+    (0..count).map(|number| 8 + number * 37 % 2_600).sum::<u64>() as f64
+}
+
+#[test]
+fn the_window_follows_a_far_link_unless_the_channel_names_one() {
+    let [(following, resent), (fixed, _)] =
+        ["", "|rcv-wnd=128k"].map(|it| rate_over(30, 0.0, &format!("{ROOM}{it}")));
+    assert!(following > 40.0 && fixed < 4.4 && resent < 10_000, "{following} {fixed} {resent}");
+}
+
+#[test]
+fn a_far_receiver_asks_for_all_its_gaps_at_once_and_for_each_about_once() {
+    let (rate, resent) = rate_over(30, 0.01, ROOM);
+    assert!(rate > 20.0 && resent < 1_000_000, "{rate} {resent}");
+}
+
+#[test]
+fn a_stream_over_a_far_link_survives_a_small_socket_and_heavy_loss() {
+    assert!(rate_over(30, 0.0, "").0 > 10.0);
+    assert!(rate_over(30, 0.2, "").0 > 0.2);
+}

@@ -6,16 +6,19 @@ It follows the leader, replaces lost sessions, and has each message executed exa
         answer = cluster.request(b"hello")
 """
 
+from ._copy import AsyncCopy, Copy, Row
 from ._errors import (
     AnswerTimeout,
     AnswerTooLong,
     Closed,
     ConnectTimeout,
+    CopyLost,
     Error,
     Forgotten,
     InvalidArgument,
     MessageTooLong,
     OtherHistory,
+    QueriesUnsupported,
     QueryRefused,
     QueryTimeout,
     Rejected,
@@ -24,6 +27,7 @@ from ._errors import (
     TooLate,
 )
 from ._feed import AsyncFeed, Feed, FeedEvent
+from ._follow import Update, follow
 from ._native import Connection, connect
 from ._received import (
     Answer,
@@ -42,10 +46,13 @@ __all__ = [
     "Answer",
     "AnswerTimeout",
     "AnswerTooLong",
+    "AsyncCopy",
     "AsyncFeed",
     "Closed",
     "ConnectTimeout",
     "Connection",
+    "Copy",
+    "CopyLost",
     "Dropped",
     "Error",
     "Feed",
@@ -57,16 +64,20 @@ __all__ = [
     "NewLeader",
     "NewSession",
     "OtherHistory",
+    "QueriesUnsupported",
     "QueryRefused",
     "QueryTimeout",
     "Received",
     "Rejected",
     "Report",
     "ReportsLost",
+    "Row",
     "SendTimeout",
     "ServiceNotNumbered",
     "TooLate",
     "TooLongAnswer",
     "Unanswered",
+    "Update",
     "connect",
+    "follow",
 ]

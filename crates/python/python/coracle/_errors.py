@@ -45,6 +45,14 @@ class QueryRefused(Error):
     """The service answers no queries, or has refused this one."""
 
 
+class QueriesUnsupported(QueryRefused):
+    """No member's service answers queries of this kind."""
+
+
+class CopyLost(Error):
+    """No member has this copy of tables any more. Begin a new one."""
+
+
 class QueryTimeout(Error, TimeoutError):
     """No member answered in time. It is safe to repeat the query."""
 

@@ -14,6 +14,8 @@ use crate::Stored as _;
 const LARGE_BYTES_MIN: usize = 64 << 10;
 /// One call writes about this much, and events wait for that.
 const STEP_BYTES: usize = 8 << 10;
+/// What a frozen table calls the snapshot.
+const READER: u64 = 0;
 
 /// A part of the snapshot that is not written yet.
 pub(super) enum Unwritten {
@@ -53,7 +55,7 @@ impl Runner {
         if let Unwritten::Table(_, name) = part
             && let Some(table) = self.service.field_mut(name).and_then(|it| it.as_table_mut())
         {
-            table.set_frozen(is_frozen);
+            table.set_frozen(READER, is_frozen);
         }
     }
 
@@ -89,7 +91,7 @@ impl Runner {
         let table = self.service.field_mut(name).and_then(|it| it.as_table_mut());
         let (table, saved) =
             table.zip(self.run.saved.get(index)).ok_or("the rules have changed")?;
-        table.next_frozen(saved)
+        table.next_frozen(READER, saved).ok_or("it was replaced as a whole meanwhile")?
     }
 
     pub(super) fn forget_snapshot(&mut self) {

@@ -1,6 +1,7 @@
 //! Shows messages and state as JSON, for `coracle replay` and the test kit.
 
 use cluster_service::Payload;
+use wire::cluster::private_events::PrivateEvent;
 use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::{Acknowledgement, ReportHeader, ReportStatus};
 
@@ -15,7 +16,11 @@ impl Runner {
     pub(super) fn describe(&self, payload: Payload<'_>) -> Option<String> {
         match payload {
             Payload::Request(bytes) => Some(self.request_text(bytes)),
-            Payload::Query(bytes) => self.in_any_version(|it| it.query_text(bytes).ok()),
+            Payload::Query(bytes) => {
+                let envelope = Envelope::open(bytes);
+                let text = self.in_any_version(|it| it.query_text(envelope.payload).ok())?;
+                Some(with_sender(text, envelope))
+            }
             Payload::Answer(bytes) => {
                 report_text(bytes).or_else(|| self.in_any_version(|it| it.answer_text(bytes).ok()))
             }
@@ -29,7 +34,7 @@ impl Runner {
                 let (_, name) = names.iter().find(|it| it.0 == *tag)?;
                 Some(format!("({name}) {} bytes with the hash {:016x}", rest.len(), hash_of(&rest)))
             }
-            Payload::FeedEvent(bytes) => Some(decode::<serde_json::Value>(bytes).ok()?.to_string()),
+            Payload::FeedEvent(bytes) => event_text(bytes),
             _ => None,
         }
     }
@@ -38,21 +43,30 @@ impl Runner {
         if let Some(Acknowledgement { recipient, processed, .. }) = Acknowledgement::decode(bytes) {
             return format!("that recipient {recipient} has report {processed}");
         }
-        let bare = Envelope { payload: bytes, ..Envelope::default() };
-        let Envelope { caller, key, payload: command } = Envelope::decode(bytes).unwrap_or(bare);
+        let envelope @ Envelope { payload: command, .. } = Envelope::open(bytes);
         let text = self.in_any_version(|it| it.command_text(command).ok()).unwrap_or_else(|| {
             let cause = self.service.command_text(command).err().unwrap_or_default();
             format!("no command: {cause:?}")
         });
-        let details =
-            [("of", caller), ("with the key", key)].into_iter().filter(|it| !it.1.is_empty());
-        details.fold(text, |text, (words, name)| format!("{text} {words} {}", name.escape_ascii()))
+        with_sender(text, envelope)
     }
 
     /// Tools also ask about events before or after a switch.
     fn in_any_version(&self, text: impl Fn(&dyn Rules) -> Option<String>) -> Option<String> {
         text(&*self.service).or_else(|| self.versions.iter().find_map(|it| text(&*(it.new)())))
     }
+}
+
+fn with_sender(text: String, Envelope { caller, key, .. }: Envelope<'_>) -> String {
+    let details = [("of", caller), ("with the key", key)].into_iter().filter(|it| !it.1.is_empty());
+    details.fold(text, |text, (words, name)| format!("{text} {words} {}", name.escape_ascii()))
+}
+
+fn event_text(bytes: &[u8]) -> Option<String> {
+    let text = decode::<serde_json::Value>(PrivateEvent::payload_of(bytes)).ok()?.to_string();
+    let Some(event) = PrivateEvent::decode(bytes) else { return Some(text) };
+    let readers: Vec<_> = event.readers().map(|it| it.escape_ascii().to_string()).collect();
+    Some(format!("{text} to [{}]", readers.join(", ")))
 }
 
 fn report_text(bytes: &[u8]) -> Option<String> {

@@ -108,6 +108,9 @@ impl Runner {
             }
             (Some(Signal::Constant(limit, value)), _) => return self.on_constant(limit, value),
             (Some(Signal::SetLimit(limit, value)), _) => return self.on_set_limit(limit, value),
+            (Some(Signal::Secret(part)), _) if self.head.has_random() => {
+                return self.add_to_secret(part);
+            }
             (Some(Signal::Begin(rules)), 0) => {
                 cluster.cancel_timer(TimerId(Signal::Begin(self.newest_rules()).id()));
                 // A program without formats ignores every signal before this one, and has to end.
@@ -135,6 +138,13 @@ impl Runner {
         result.unwrap_or_else(|cause| cluster.fail(cause));
         self.set_alarm(cluster);
         self.make_room();
+    }
+
+    pub(super) fn add_to_secret(&mut self, part: u64) {
+        // A handler that is repeated has to draw the same values.
+        self.run.end();
+        self.head.secret.add(part);
+        self.effects.has_drawn = false;
     }
 
     fn confirm(&mut self, position: i64) -> Result<(), String> {

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_service::StateHasher;
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT};
+use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT, RANDOM_FORMAT};
 
 use super::limits::LoggedLimit;
 use super::timers::Rounds;
 use crate::Data;
+use crate::secret::Secret;
 
 /// The first record of a snapshot. In format 3 the fields from `format` on are empty, and neither
 /// record nor hash has them.
@@ -39,6 +40,9 @@ pub(super) struct Head {
     /// Whether format 7 came before the first client, so that keys are kept for a day by default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) began_with_disk: bool,
+    /// From format 8 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) secret: Secret,
 }
 
 impl Data for Head {}
@@ -61,6 +65,11 @@ impl Head {
     /// Whether format 7 is in force.
     pub(super) const fn has_disk(&self) -> bool {
         self.format >= DISK_FORMAT
+    }
+
+    /// Whether format 8 is in force.
+    pub(super) const fn has_random(&self) -> bool {
+        self.format >= RANDOM_FORMAT
     }
 
     pub(super) fn set_format(&mut self, format: u32) -> Result<(), String> {

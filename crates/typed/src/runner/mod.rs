@@ -2,6 +2,7 @@
 
 mod background;
 pub(crate) mod conversion;
+mod copies;
 mod describe;
 mod disk;
 mod events;
@@ -26,12 +27,13 @@ use cluster_service::{
 };
 use runtime::{Nanos, Now, Work};
 use wire::counters::table::service::QUOTA_FILL;
-use wire::numbered::envelope::KEY_WAIT;
+use wire::numbered::envelope::{KEY_WAIT, is_member};
 
 use crate::context::Effects;
 use crate::versions::{Version, versions_of};
 use crate::{Options, Service};
 use background::Unwritten;
+use copies::Copies;
 use disk::Disk;
 use head::Head;
 use releases::Pause;
@@ -68,6 +70,7 @@ struct Runner {
     /// The rest of a snapshot that is written between events.
     unwritten: VecDeque<Unwritten>,
     has_failed_in_background: bool,
+    copies: Copies,
     head: Head,
     answers: Deduplication,
     outbox: Outbox,
@@ -121,6 +124,16 @@ impl<S: Service> Typed<S> {
     pub const fn outbox(&self) -> &Outbox {
         &self.runner.outbox
     }
+
+    /// Works in any format, unlike the signal.
+    pub(crate) fn add_to_secret(&mut self, part: u64) {
+        self.runner.add_to_secret(part);
+    }
+}
+
+/// Whether this principal has every right: a member, or any client of a cluster without keys.
+fn is_privileged(principal: &[u8]) -> bool {
+    matches!(principal, b"" | b"trusted") || is_member(principal)
 }
 
 impl<S: Service> ClusteredService for Typed<S> {
@@ -166,6 +179,7 @@ impl<S: Service> ClusteredService for Typed<S> {
             let fields = self.runner.fields().into_iter();
             cluster.set_table_sizes(fields.filter_map(|(name, it)| Some((name, it.table_size()?))));
             cluster.set_counter(QUOTA_FILL, self.runner.quota_fill_percent());
+            self.runner.age_copies();
         }
         Work::NONE
     }
@@ -240,6 +254,7 @@ impl Runner {
             disk: Disk::default(),
             unwritten: VecDeque::new(),
             has_failed_in_background: false,
+            copies: Copies::default(),
             head: Head::default(),
             answers: Deduplication::marked_only(DeduplicationLimits::default()),
             outbox: Outbox::default(),
@@ -344,6 +359,22 @@ impl Managed for Runner {
             self.unwritten = self.plan_snapshot().unwrap_or_default();
         }
         !self.unwritten.is_empty()
+    }
+
+    fn wants_secret(&self) -> bool {
+        self.effects.has_drawn || !self.head.secret.is_complete()
+    }
+
+    fn shows_all_events(&self, principal: &[u8]) -> bool {
+        str::from_utf8(principal).is_ok_and(|it| self.service.shows_all_events(it))
+    }
+
+    fn read_tables(
+        &mut self,
+        query: &Query<'_>,
+        answer: &mut Vec<u8>,
+    ) -> Option<Result<(), QueryError>> {
+        self.on_table_query(query, answer)
     }
 
     fn release_state(&self) -> Option<ReleaseState> {

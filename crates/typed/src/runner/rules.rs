@@ -24,6 +24,8 @@ pub(crate) trait Rules: Any + Send {
     fn types(&self, event_codec: Codec) -> String;
     fn admits(&self, principal: &str, recipient: i64) -> bool;
     fn shows_feed(&self, principal: &str) -> bool;
+    fn shows_all_events(&self, principal: &str) -> bool;
+    fn shows_table(&self, principal: &str, table: &str) -> bool;
     /// The earliest deadline, and the index of its field.
     fn next_timer(&self) -> Option<(i64, usize)>;
     fn failed_timer_count(&self) -> usize;
@@ -59,7 +61,7 @@ impl<S: Service> Rules for S {
 
     fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome {
         let decoded = decode_request(query.message(), is_exact).map_err(|_| Refusal::Invalid)?;
-        let result = self.query(&QueryContext(query.principal()), decoded);
+        let result = self.query(&QueryContext(*query), decoded);
         Codec::of(query.message()).encode(&result, answer).map_err(|_| Refusal::Unencodable)
     }
 
@@ -89,6 +91,14 @@ impl<S: Service> Rules for S {
 
     fn shows_feed(&self, principal: &str) -> bool {
         self.may_read_feed(principal)
+    }
+
+    fn shows_all_events(&self, principal: &str) -> bool {
+        self.may_read_all_events(principal)
+    }
+
+    fn shows_table(&self, principal: &str, table: &str) -> bool {
+        self.may_copy(principal, table)
     }
 
     fn next_timer(&self) -> Option<(i64, usize)> {

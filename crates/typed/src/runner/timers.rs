@@ -6,10 +6,9 @@ use cluster_service::{Cluster, TimerId};
 use serde::{Deserialize, Serialize};
 use wire::cluster::rules::{FAILED_TIMERS as REQUEST, Signal};
 use wire::counters::table::service::FAILED_TIMERS;
-use wire::numbered::envelope::is_member;
 
-use super::Runner;
 use super::transaction::Handler;
+use super::{Runner, is_privileged};
 use crate::Refusal;
 use crate::context::{ticks_per_milli, time_of};
 
@@ -106,9 +105,7 @@ impl Runner {
         request: &[u8],
         principal: impl Fn() -> &'a [u8],
     ) -> bool {
-        request == REQUEST
-            && self.head.has_failures()
-            && (matches!(principal(), b"" | b"trusted") || is_member(principal()))
+        request == REQUEST && self.head.has_failures() && is_privileged(principal())
     }
 
     pub(super) fn list_failed_timers(&self, answer: &mut Vec<u8>) {

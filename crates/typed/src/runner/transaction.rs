@@ -42,6 +42,7 @@ pub(super) struct Run {
 
 struct Done {
     time: i64,
+    position: i64,
     /// Without the bytes of its command.
     handler: Handler<'static>,
     principal: Range<usize>,
@@ -54,7 +55,7 @@ impl Run {
         self.debt = 0;
     }
 
-    fn add(&mut self, handler: Handler<'_>, principal: &[u8], time: i64) {
+    fn add(&mut self, handler: Handler<'_>, principal: &[u8], (time, position): (i64, i64)) {
         let (handler, command) = match handler {
             Handler::Command(session, bytes) => (Handler::Command(session, &[]), bytes),
             Handler::Timer(field) => (Handler::Timer(field), &[][..]),
@@ -63,7 +64,7 @@ impl Run {
             self.bytes.extend_from_slice(bytes);
             self.bytes.len() - bytes.len()..self.bytes.len()
         });
-        self.done.push(Done { time, handler, principal, command });
+        self.done.push(Done { time, position, handler, principal, command });
     }
 }
 
@@ -99,10 +100,11 @@ impl Runner {
     ) -> Result<(), Refusal> {
         // A timer has no caller to refuse, and may be what frees room.
         let bytes = self.quotas.and_then(|_| handler.session()).map(|_| self.service.table_bytes());
+        let position = cluster.position().0 - offset;
         let mut result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
             this.begin_transaction(cluster);
             let (session, is_exact) = (handler.session(), this.head.is_activated());
-            let Self { service, outbox, effects, answer, options, answers, .. } = this;
+            let Self { service, outbox, effects, answer, options, answers, head, .. } = this;
             let (cluster, caller) = (cluster.reborrow(), session.and_then(|_| answers.caller()));
             let repeated_time = None;
             let scope = Scope {
@@ -113,18 +115,19 @@ impl Runner {
                 options,
                 effects,
                 repeated_time,
+                draws: head.secret.draws(position),
                 is_exact,
             };
             handler.call(&mut **service, scope, answer)
         })?;
         if !self.effects.wants_undo {
             if !bytes.is_some_and(|before| self.exceeds_quota(before)) {
-                self.commit(cluster, handler);
+                self.commit(cluster, handler, position);
                 return result;
             }
             result = Err(Refusal::QuotaExceeded);
         }
-        self.set_running(Some(cluster.position().0 - offset));
+        self.set_running(Some(position));
         assert!(self.undo(cluster), "cannot undo: a value does not survive its encoding");
         self.set_running(None);
         if let Handler::Timer(field) = handler {
@@ -205,7 +208,7 @@ impl Runner {
     }
 
     #[inline]
-    fn commit(&mut self, cluster: &mut Cluster<'_>, handler: Handler<'_>) {
+    fn commit(&mut self, cluster: &mut Cluster<'_>, handler: Handler<'_>, position: i64) {
         self.outbox.commit(cluster);
         let mut start = 0;
         for &end in &self.effects.event_ends {
@@ -217,7 +220,7 @@ impl Runner {
         if self.run.debt > 0 {
             let principal = |it| self.answers.caller().or_else(|| cluster.principal(it));
             let principal = handler.session().and_then(principal).unwrap_or_default();
-            self.run.add(handler, principal, time_of(cluster));
+            self.run.add(handler, principal, (time_of(cluster), position));
         }
     }
 
@@ -225,7 +228,7 @@ impl Runner {
     #[cold]
     fn undo(&mut self, cluster: &mut Cluster<'_>) -> bool {
         let is_exact = self.head.is_activated();
-        let Self { service, run, effects, options, outbox, .. } = self;
+        let Self { service, run, effects, options, outbox, head, .. } = self;
         outbox.undo();
         run.end();
         if !service.roll_back(&mut run.saved) {
@@ -234,7 +237,7 @@ impl Runner {
         service.rebuild();
         // What these handlers have sent and emitted stays, and must not be done twice.
         let (mut outbox, mut answer) = (Outbox::default(), Vec::new());
-        for Done { time, mut handler, principal, command } in run.done.drain(..) {
+        for Done { time, position, mut handler, principal, command } in run.done.drain(..) {
             if let Handler::Command(session, _) = handler {
                 handler = Handler::Command(session, &run.bytes[command]);
             }
@@ -248,6 +251,7 @@ impl Runner {
                 options,
                 effects,
                 repeated_time: Some(time),
+                draws: head.secret.draws(position),
                 is_exact,
             };
             let _as_before = handler.call(&mut **service, scope, &mut answer);

@@ -2,9 +2,11 @@
 
 pub(crate) mod data;
 pub mod derived;
+pub(crate) mod digits;
 pub(crate) mod disk;
 pub(crate) mod hash;
 pub(crate) mod indexed;
+pub(crate) mod json_rows;
 mod loss;
 mod pack;
 mod packing;
@@ -19,6 +21,7 @@ use std::any::Any;
 use cluster_service::managed::TableSize;
 
 use crate::{Context, Data, codec};
+use json_rows::JsonRows;
 use record::{Cursor, append};
 
 /// The state of a service. Derive it for a struct whose fields are [`Table`](crate::Table)s,
@@ -113,6 +116,12 @@ pub trait Stored: Any {
 
     /// A line for each entry of a record.
     fn describe(&self, record: &[u8]) -> Option<Vec<String>>;
+
+    /// Adds the rows of one of its own records. A plain value is one row, whose key is null.
+    fn record_as_json(&self, record: &[u8], rows: &mut JsonRows<'_>) -> Result<(), String>;
+
+    /// Adds the row with this key, if there is one.
+    fn find_json(&self, key: &str, rows: &mut JsonRows<'_>) -> Result<(), String>;
 
     /// Exchanges the contents if the types are the same.
     fn swap_with(&mut self, other: &mut dyn Any) -> bool;
@@ -212,6 +221,14 @@ impl<T: Data> Stored for T {
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
         Some(vec![format!(" = {}", codec::text(&Cursor::new(record).read::<T>(&[""]).ok()?))])
+    }
+
+    fn record_as_json(&self, record: &[u8], rows: &mut JsonRows<'_>) -> Result<(), String> {
+        rows.add(&(), &Cursor::new(record).read::<T>(&[]).map_err(|it| it.text)?)
+    }
+
+    fn find_json(&self, _: &str, _: &mut JsonRows<'_>) -> Result<(), String> {
+        Err("this field is no table, so it has no keys".to_string())
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {

@@ -135,8 +135,36 @@ impl Types {
         // Generators name their classes after the title.
         if layout.variants.len() > 1 {
             schema["title"] = format!("{name} {tag}").into();
+            let words = tag.split(|it: char| !it.is_ascii_alphanumeric());
+            let words: String = words.map(capitalised).collect();
+            self.name_parts(&mut schema, &format!("{name}{words}Fields"));
         }
         schema
+    }
+
+    /// Replaces each object within a schema by a reference. The usual generator for Python fails at
+    /// an object without a name inside a variant.
+    fn name_parts(&mut self, schema: &mut Schema, name: &str) {
+        let Some(keywords) = schema.as_object_mut() else { return };
+        for (keyword, value) in keywords {
+            let parts: Vec<_> = match (keyword.as_str(), value) {
+                ("properties", Value::Object(all)) => all.values_mut().collect(),
+                ("anyOf" | "oneOf" | "prefixItems", Value::Array(all)) => all.iter_mut().collect(),
+                ("items" | "additionalProperties", part) => vec![part],
+                _ => continue,
+            };
+            parts.into_iter().for_each(|part| self.name_object(part, name));
+        }
+    }
+
+    fn name_object(&mut self, schema: &mut Schema, wanted: &str) {
+        let Some(name) = schema.get("properties").map(|_| self.unused_name(wanted)) else {
+            return self.name_parts(schema, wanted);
+        };
+        let mut object = std::mem::replace(schema, json!({"$ref": format!("{REFERENCE}{name}")}));
+        self.schemas.insert(name.clone(), Value::Null);
+        self.name_parts(&mut object, wanted);
+        self.schemas[&name] = object;
     }
 
     fn fields(&mut self, fields: &[FieldLayout], is_closed: bool) -> Schema {
@@ -181,6 +209,11 @@ impl Types {
         }
         outer
     }
+}
+
+fn capitalised(word: &str) -> String {
+    let (first, rest) = word.split_at_checked(1).unwrap_or_default();
+    first.to_ascii_uppercase() + rest
 }
 
 /// An object that has all of these properties.

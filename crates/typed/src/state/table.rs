@@ -12,6 +12,7 @@ use std::ops::{Bound, Deref};
 use cluster_service::managed::TableSize;
 
 use super::hash::{Survey, Variants, hash_of};
+use super::json_rows::{JsonRows, parse_key};
 use super::pack::{self, Head};
 use super::packing::pack_end;
 use super::record::{Cursor, append, encoded, is_same};
@@ -471,6 +472,15 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
         describe_rows::<K, V>(record)
+    }
+
+    fn record_as_json(&self, record: &[u8], rows: &mut JsonRows<'_>) -> Result<(), String> {
+        rows.add_record::<K, V>(record)
+    }
+
+    fn find_json(&self, key: &str, rows: &mut JsonRows<'_>) -> Result<(), String> {
+        let key: K = parse_key(key)?;
+        self.rows.get(&key).map_or(Ok(()), |value| rows.add(&key, value))
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {

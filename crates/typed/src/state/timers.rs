@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_service::managed::TableSize;
 
+use super::json_rows::JsonRows;
 use super::table::{KEY_TEXT_LENGTH_MAX, read_rows, rows_of};
 use super::{Handler, Part, Records, Saved, Stored, Unfit, swap};
 use crate::codec::text;
@@ -187,6 +188,14 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
         self.deadlines.describe(record)
+    }
+
+    fn record_as_json(&self, record: &[u8], rows: &mut JsonRows<'_>) -> Result<(), String> {
+        self.deadlines.record_as_json(record, rows)
+    }
+
+    fn find_json(&self, key: &str, rows: &mut JsonRows<'_>) -> Result<(), String> {
+        self.deadlines.find_json(key, rows)
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {

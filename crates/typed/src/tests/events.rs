@@ -47,7 +47,9 @@ impl<T: Data> ClusteredService for Probe<T> {
     ) {
         let (mut outbox, mut effects) = (Outbox::default(), Effects::default());
         let options = Options { report_codec: Codec::Json, ..Options::default() };
+        let secret = crate::secret::Secret::default();
         let mut context = Context::<Sender<T>>::new(Scope {
+            draws: secret.draws(0),
             cluster: cluster.reborrow(),
             session,
             outbox: &mut outbox,

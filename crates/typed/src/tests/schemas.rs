@@ -62,6 +62,20 @@ fn each_kind_of_enum_has_its_tag_where_serde_puts_it() {
 }
 
 #[test]
+fn each_object_inside_a_variant_has_a_name() {
+    data! {
+        #[serde(rename_all = "snake_case")]
+        enum Command { Stop, WaitFor { spans: Vec<std::time::Duration> } }
+    }
+    let (all, named) = (schemas::<Command>(), |it| format!("#/components/schemas/{it}"));
+    let fields = &all["Command"]["oneOf"][1]["properties"]["wait_for"];
+    assert_eq!(fields["$ref"], named("CommandWaitForFields"));
+    let span = &all["CommandWaitForFields"]["properties"]["spans"]["items"];
+    assert_eq!(span["$ref"], named("CommandWaitForFields2"));
+    assert_eq!(all["CommandWaitForFields2"]["required"], json!(["secs", "nanos"]));
+}
+
+#[test]
 fn recursive_and_generic_types_get_names_of_their_own() {
     data! {
         struct Tree { children: Vec<Self> }

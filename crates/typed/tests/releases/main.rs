@@ -5,11 +5,13 @@
 // The derive macros name their traits by way of the crate `coracle`.
 extern crate self as coracle;
 
+mod copies;
 mod disk;
 mod edits;
 mod limits;
 mod member;
 mod migrations;
+mod random;
 mod shop;
 
 mod typed {

@@ -8,8 +8,8 @@ use cluster_service::managed::{Managed, ReleaseState};
 use cluster_service::snapshot::PendingSnapshot;
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, Query, Step};
-use runtime::Ports;
 use runtime::tables::Folders;
+use runtime::{Now, Ports};
 use serde::Serialize;
 use sim::world::World;
 use wire::cluster::rules::Signal;
@@ -172,6 +172,10 @@ impl Member {
         let mut has_files = false;
         self.managed().for_each_disk_map(&mut |map| has_files |= map.has_files());
         has_files
+    }
+
+    pub(crate) fn do_background_work(&mut self, now: Now) {
+        let _idle = self.cluster.do_background_work(now);
     }
 
     pub(crate) const fn set_time(&mut self, time: i64) {

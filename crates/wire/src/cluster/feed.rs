@@ -90,6 +90,14 @@ open_enum! {
     }
 }
 
+// Further variants would break programs that match all of them.
+impl PageStatus {
+    /// The events after its mark that the reader may see, because some are private.
+    pub const SELECTED: Self = Self::Unknown(3);
+    /// Nothing: tells a gateway that asks for the newest place that its caller sees all events.
+    pub const SEES_ALL: Self = Self::Unknown(4);
+}
+
 messages! {
     /// Only Coracle knows these messages.
     pub enum FeedMessage<'a>: schema 111 version 17 {

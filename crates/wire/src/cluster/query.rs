@@ -158,6 +158,16 @@ messages! {
     }
 }
 
+messages! {
+    /// Follows the bytes of a [`ServiceQuery`], where an earlier container ignores it.
+    #[non_exhaustive]
+    pub enum QuerySupplement: schema 111 version 17 {
+        /// `time` is the time stamp that the log would give an event now, or 0 on a standby.
+        /// `is_operator` says whether the client's key has that role.
+        QueryDetails = 1314 { time: i64, is_operator: bool }
+    }
+}
+
 /// What tells a busy member from a lost one (docs/internals/queries.md).
 #[doc(hidden)]
 pub mod load {

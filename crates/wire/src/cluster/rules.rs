@@ -7,7 +7,7 @@ use crate::message::messages;
 /// A report has the newest skipped positions, up to this number.
 pub const SKIPPED_MAX: usize = 100;
 /// The newest format of what members store and compute (docs/operating/upgrade.md).
-pub const FORMAT: u32 = 7;
+pub const FORMAT: u32 = 8;
 /// The first format with fingerprints.
 #[doc(hidden)]
 pub const FINGERPRINTS_FORMAT: u32 = 4;
@@ -20,6 +20,12 @@ pub const FAILURES_FORMAT: u32 = 6;
 /// The first format with idempotency keys on disk, and with quotas.
 #[doc(hidden)]
 pub const DISK_FORMAT: u32 = 7;
+/// The first format with random values.
+#[doc(hidden)]
+pub const RANDOM_FORMAT: u32 = 8;
+/// How many [`Signal::Secret`]s make a new secret.
+#[doc(hidden)]
+pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them
 /// again. The answer is a text for people.
 #[doc(hidden)]
@@ -31,6 +37,9 @@ const FORMAT_BIT: u32 = 1 << 31;
 pub const REFUSAL_LENGTH_MAX: usize = 1000;
 /// The highest byte of the id of a signal, less its kind.
 const SIGNAL: u8 = 0xC8;
+/// Fills the byte above a part of a secret, so that few ids of other timers look like one.
+const SECRET_TAG: i64 = 0x5E << 48;
+const SECRET_MASK: u64 = (1 << 48) - 1;
 
 messages! {
     /// From a service to its consensus module, from there to the other members, and from those to
@@ -68,6 +77,8 @@ messages! {
             member_id: i32,
             cluster_id: i32,
         } [limits, refusal]
+        /// From format 8 on it follows each [`ReleaseReport`], and only to the consensus module.
+        SecretReport = 1702 { is_wanted: bool }
     }
 }
 
@@ -228,6 +239,8 @@ pub enum Signal {
     SetLimit(Limit, u64),
     /// More timers are due than one alarm fires. The number only tells such signals apart.
     MoreTimers(u32),
+    /// The leader adds 48 random bits to the secret from which a service draws random values.
+    Secret(u64),
 }
 
 impl Signal {
@@ -244,6 +257,7 @@ impl Signal {
             Self::Constant(limit, value) => (5, limit.pack(value)),
             Self::SetLimit(limit, value) => (6, limit.pack(value)),
             Self::MoreTimers(number) => (7, number as i64),
+            Self::Secret(part) => (8, SECRET_TAG | (part & SECRET_MASK) as i64),
         };
         (SIGNAL as i64 + kind) << 56 | value
     }
@@ -259,7 +273,8 @@ impl Signal {
         let of_limits = Limit::unpack(value)
             .into_iter()
             .flat_map(|(limit, it)| [Self::Constant(limit, it), Self::SetLimit(limit, it)]);
-        let later = [Self::Rehearse(rules), Self::MoreTimers(rules)];
+        let secret = Self::Secret(value as u64 & SECRET_MASK);
+        let later = [Self::Rehearse(rules), Self::MoreTimers(rules), secret];
         all.into_iter().chain(later).chain(of_limits).find(|it| it.id() == id)
     }
 
@@ -269,7 +284,11 @@ impl Signal {
     pub const fn is_proposal(self) -> bool {
         matches!(
             self,
-            Self::Switch(_) | Self::Rehearse(_) | Self::Constant(..) | Self::SetLimit(..)
+            Self::Switch(_)
+                | Self::Rehearse(_)
+                | Self::Constant(..)
+                | Self::SetLimit(..)
+                | Self::Secret(_)
         )
     }
 }
@@ -320,7 +339,8 @@ mod tests {
         assert_eq!(of(0xCC00_0000_0000_0002), Some(Signal::Rehearse(2)));
         assert_eq!(of(0xCD01_0000_0000_0400), Some(Signal::Constant(Limit::KeyBytes, 1024)));
         assert_eq!(of(0xCE02_0000_0000_0009), Some(Signal::SetLimit(Limit::KeyTime, 9)));
-        assert_eq!([0xCD00_0000_0000_0001, 0xCE08_0000_0000_0001].map(of), [None; 2]);
+        assert_eq!(of(0xD05E_0000_0000_0009), Some(Signal::Secret(9)));
+        assert_eq!([0xCD00_0000_0000_0001, 0xCE08_0000_0000_0001, 0xD0 << 56].map(of), [None; 3]);
         assert_eq!([0, 1 << 63, u64::MAX, 0xC900_0100_0000_0001].map(of), [None; 4]);
     }
 }

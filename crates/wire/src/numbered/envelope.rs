@@ -40,6 +40,14 @@ impl<'a> Envelope<'a> {
         Some(Self { caller, key, payload })
     }
 
+    /// Like [`Envelope::decode`], but any other message is a payload without caller and key.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn open(message: &'a [u8]) -> Self {
+        Self::decode(message).unwrap_or(Self { caller: &[], key: &[], payload: message })
+    }
+
     /// `None` if the caller or the key is too long.
     #[must_use]
     pub fn encode(&self) -> Option<Vec<u8>> {

@@ -3,7 +3,7 @@
 
 use coracle_wire::cluster::operator::Operation;
 use coracle_wire::cluster::query::{
-    FromQueryClient, MemberRead, MembersNotice, ServiceRead, ToQueryClient,
+    FromQueryClient, MemberRead, MembersNotice, QuerySupplement, ServiceRead, ToQueryClient,
 };
 
 fn decode(bytes: &[u8]) -> String {
@@ -12,6 +12,7 @@ fn decode(bytes: &[u8]) -> String {
         ToQueryClient::decode(bytes),
         Operation::decode(bytes),
         MembersNotice::decode(bytes),
+        QuerySupplement::decode(bytes),
     );
     format!("{:?} {:?} {of_clients:?}", MemberRead::decode(bytes), ServiceRead::decode(bytes))
 }

@@ -51,8 +51,13 @@ fn the_code_in_the_tutorial_and_the_recipes_is_that_of_the_examples() {
     assert_shows("docs/recipes/access.md", "rust", &["recipes/access.rs"]);
     assert_shows("docs/recipes/expiry.md", "rust", &["recipes/expiry.rs"]);
     assert_shows("docs/recipes/other-system.md", "rust", &["recipes/other_system.rs"]);
+    assert_shows("docs/ticket-shop.md", "rust", &["src/tickets.rs"]);
     for language in ["sql", "python"] {
-        assert_shows("docs/recipes/sql.md", language, &["python/to_postgres.py"]);
+        assert_shows(
+            "docs/recipes/sql.md",
+            language,
+            &["python/to_postgres.py", "tickets/to_sql.py"],
+        );
     }
 }
 

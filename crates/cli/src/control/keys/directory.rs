@@ -74,7 +74,12 @@ impl KeyDirectory {
         identities: Vec<Identity>,
         expiry_s: i64,
     ) -> Result<String, Failure> {
-        let files = identities.into_iter().map(|it| self.authority.issue(it, expiry_s));
+        self.issue_each(identities.into_iter().map(|it| (it, expiry_s)).collect())
+    }
+
+    /// The same with an expiry for each key.
+    pub(super) fn issue_each(&mut self, keys: Vec<(Identity, i64)>) -> Result<String, Failure> {
+        let files = keys.into_iter().map(|(it, expiry_s)| self.authority.issue(it, expiry_s));
         let files: Vec<_> = files.collect::<Result<_, _>>()?;
         self.store(&files)
     }

@@ -19,7 +19,8 @@ use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::feed::{FeedSources, encoded};
 use wire::cluster::query::{
     AnswerStatus, FromQueryClient, LeadershipConfirmation, LeadershipProbe, MemberRead,
-    QueryRequest, ReadPositionRequest, ReadPositionResponse, ServiceAnswer, TERM_LENGTH,
+    QueryDetails, QueryRequest, ReadPositionRequest, ReadPositionResponse, ServiceAnswer,
+    TERM_LENGTH,
 };
 
 use crate::features::{Feature, Member, Route, Rows};
@@ -165,12 +166,15 @@ impl Queries {
     /// Queues a query for its service. If the query's session is not open, the query is dropped,
     /// and the client has to open the session again.
     fn on_query(&mut self, core: Option<&mut Consensus>, request: &QueryRequest<'_>, now: Now) {
-        let Some(principal) = self.sessions.on_query(request.session_id, now.mono) else { return };
+        let Some((principal, is_operator)) = self.sessions.on_query(request.session_id, now.mono)
+        else {
+            return;
+        };
+        let time = core.as_ref().map_or(0, |it| it.status().log_time(now));
+        let client = (principal, QueryDetails { time, is_operator });
         let queued = match self.state_differs {
             true => Err((AnswerStatus::Unavailable, STATE_DIFFERS)),
-            false => {
-                self.services.enqueue(request, principal, core.map(Consensus::admit_query), now)
-            }
+            false => self.services.enqueue(request, client, core.map(Consensus::admit_query), now),
         };
         if let Err((status, reason)) = queued {
             let answer = failure_answer(request.session_id, request.query_id, status, reason);

@@ -11,8 +11,8 @@ use consensus::{ModuleState, ReadTicket};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::load::{BUSY, QueryBegun};
 use wire::cluster::query::{
-    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryRequest, ServiceAnswer, ServiceQuery, answer_stream,
-    encode_into, query_stream,
+    AnswerStatus, PAYLOAD_LENGTH_MAX, QueryDetails, QueryRequest, ServiceAnswer, ServiceQuery,
+    answer_stream, encode_into, query_stream,
 };
 use wire::message::Message as _;
 use wire::position::Position;
@@ -71,6 +71,7 @@ struct WaitingQuery {
     ticket: Option<ReadTicket>,
     deadline: Nanos,
     is_abandoned: bool,
+    details: QueryDetails,
     principal_length: usize,
     payload_length: usize,
 }
@@ -101,7 +102,7 @@ impl QueryServices {
     pub(super) fn enqueue(
         &mut self,
         request: &QueryRequest<'_>,
-        principal: &[u8],
+        (principal, details): (&[u8], QueryDetails),
         ticket: Option<ReadTicket>,
         now: Now,
     ) -> Result<(), (AnswerStatus, &'static str)> {
@@ -143,6 +144,7 @@ impl QueryServices {
             ticket,
             deadline: now.mono + QUERY_TIMEOUT,
             is_abandoned: false,
+            details,
             principal_length: principal.len(),
             payload_length: payload.len(),
         });
@@ -241,6 +243,9 @@ impl Queue {
                     payload,
                 };
                 encode_into(&message, buffer);
+                let start = buffer.len();
+                buffer.resize(start + query.details.encoded_length(), 0);
+                let _fits = query.details.encode(&mut buffer[start..]);
                 // The container drops what is too old. The first offer may only end a term.
                 (0..2)
                     .any(|_| publication.offer_with_reserved(&[buffer], |_, _| now.epoch.0).is_ok())
@@ -292,7 +297,10 @@ mod tests {
         let mut container = had_container.then(|| handle.add_subscription("aeron:ipc", stream_id));
         let (mut read_index, mut status) = (consensus::ReadIndex::new(1), None);
         let request = QueryRequest { session_id: 1, query_id: 1, service_id: 0, payload: b"" };
-        services.enqueue(&request, b"", Some(read_index.take_ticket()), world.now(host)).unwrap();
+        let sender = (&b""[..], QueryDetails { time: 0, is_operator: false });
+        services
+            .enqueue(&request, sender, Some(read_index.take_ticket()), world.now(host))
+            .unwrap();
         for pass in 0..200 {
             container.take_if(|_| pass == 15);
             let (now, state) = (world.now(host), (&|_| None, are_running));

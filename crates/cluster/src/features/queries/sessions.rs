@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use client::{ExclusivePublication, Handle};
 use consensus::{ClusterSessionId, Verdict};
-use runtime::identity::Identity;
+use runtime::identity::{Identity, Role};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::query::load::SlowQuery;
 use wire::cluster::query::{
@@ -156,12 +156,13 @@ impl QuerySessions {
         self.sessions.get(&session_id).is_some_and(|session| session.key.as_ref() != key)
     }
 
-    /// Notes a query, and returns its principal; `None` unless the session is open.
-    pub(super) fn on_query(&mut self, session_id: i64, now: Nanos) -> Option<&[u8]> {
+    /// Notes a query, and returns its principal and whether its key is an operator's; `None`
+    /// unless the session is open.
+    pub(super) fn on_query(&mut self, session_id: i64, now: Nanos) -> Option<(&[u8], bool)> {
         let session = self.sessions.get_mut(&session_id)?;
         let Phase::Open { principal, .. } = &session.phase else { return None };
         session.asked_at = now;
-        Some(principal)
+        Some((principal, session.key.as_ref().is_some_and(|it| it.role() == Role::Operator)))
     }
 
     /// Tells of a query that began at `since`.

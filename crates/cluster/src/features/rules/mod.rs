@@ -1,15 +1,18 @@
 //! Tells the members which rules the typed service of each has, and what it has skipped. Puts a
-//! switch of the rules and the limits of the service into the log (docs/internals/typed.md).
+//! switch of the rules, the limits of the service and the secret of its random values into the log
+//! (docs/internals/typed.md).
 
 mod limits;
 mod request;
 mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use consensus::{CorrelationId, Input, PeerMessage, ServiceInput};
-use runtime::{Halt, Nanos, Now, Work};
-use wire::cluster::rules::{Limit, ReleaseReport, RulesReport, SKIPPED_MAX, Signal};
+use runtime::background::Workers;
+use runtime::{Halt, Nanos, Now, Ports, Work};
+use wire::cluster::rules::{Limit, ReleaseReport, RulesReport, SECRET_PARTS, SKIPPED_MAX, Signal};
 use wire::message::Message as _;
 use wire::position::Position;
 
@@ -23,13 +26,13 @@ use switch::{Attempt, Switch};
 
 wire::counters! {
     pub const COUNTERS;
-    /// The rules of a typed service that are in force on this member.
+    /// The version of a typed service that is in force on this member.
     RULES = 872, "Cluster rules" => "member_rules";
-    /// The highest rules that the programs of all members have; 0 while one is not heard.
+    /// The highest version that the programs of all members have; 0 while one is not heard.
     COMMON = 873, "Cluster common rules" => "member_common_rules";
-    /// For each member, the highest rules of its program; 0 while it is not heard.
+    /// For each member, the highest version in its program; 0 while it is not heard.
     NEWEST = 874, "Cluster newest rules";
-    /// The rules to which an operator asks to switch. Then 0, or negative after a refusal.
+    /// The version to which an operator asks to switch. Then 0, or negative after a refusal.
     CONTROL = 875, "Cluster rules control";
     /// For each limit of a typed service, the value in force on this member.
     LIMITS = 878, "Cluster service limit";
@@ -42,13 +45,15 @@ const SEND_INTERVAL: Nanos = Nanos::from_millis(200);
 const REPORT_LIFETIME: Nanos = Nanos::from_secs(1);
 /// Time until the leader first asks for a snapshot that its service needs, and until it asks again.
 const SNAPSHOT_DELAYS: (Nanos, Nanos) = (Nanos::from_secs(1), Nanos::from_secs(30));
+/// The least time between two secrets. A stolen backup tells random values for about this long.
+const SECRET_INTERVAL: Nanos = Nanos::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}: {1}")]
 struct Refusal(SwitchError, String);
 
-#[derive(Default)]
 pub(crate) struct Rules {
+    workers: Arc<dyn Workers>,
     /// By member id: its newest rules, and when it reported them.
     heard: BTreeMap<i32, (i32, Nanos)>,
     /// By member id, with the time of the report.
@@ -73,6 +78,8 @@ struct Term {
     /// For which rules it has last proposed its constants, and when.
     constants: Option<(i32, Nanos)>,
     next_snapshot: Option<Nanos>,
+    /// The parts of the secret that it has last proposed, and when.
+    secret: Option<(Vec<Signal>, Nanos)>,
 }
 
 #[derive(Clone, Copy)]
@@ -140,6 +147,7 @@ impl Feature for Rules {
         }
         if is_leading {
             self.term.propose_constants(member, rules, now);
+            self.term.propose_secret(member, rules, &*self.workers, now);
         }
         if is_leading && is_due {
             self.term.ask_for_snapshot(member, now.mono);
@@ -159,6 +167,19 @@ impl Feature for Rules {
 }
 
 impl Rules {
+    pub(crate) fn new(ports: &Ports) -> Self {
+        Self {
+            workers: Arc::clone(&ports.workers),
+            heard: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            next_send: Nanos::default(),
+            sent_attempt: 0,
+            shown_position: None,
+            term: Term::default(),
+            wrong_skip: None,
+        }
+    }
+
     fn newest_of(&self, id: i32, now: Nanos) -> i64 {
         self.heard.get(&id).filter(|it| now - it.1 < REPORT_LIFETIME).map_or(0, |it| it.0.into())
     }
@@ -275,6 +296,24 @@ impl Term {
             self.constants = Some((rules, now.mono));
             self.propose(member, Signal::Constant(limit, state.constant), now);
         }
+    }
+
+    /// A new cluster gets its secret unasked, so that the secret precedes any command.
+    fn propose_secret(&mut self, member: &mut Member, rules: i32, source: &dyn Workers, now: Now) {
+        let is_new = rules == 0 && self.secret.is_none() && member.services.release().is_some();
+        let is_due = self.secret.as_ref().is_none_or(|it| now.mono - it.1 >= SECRET_INTERVAL);
+        if !(is_new || member.services.wants_secret && is_due) {
+            return;
+        }
+        let parts: Vec<_> =
+            (0..SECRET_PARTS).filter_map(|_| source.entropy()).map(Signal::Secret).collect();
+        // Otherwise parts would pile up while the cluster is suspended.
+        for part in self.secret.replace((parts.clone(), now.mono)).into_iter().flat_map(|it| it.0) {
+            let correlation_id = CorrelationId(part.id());
+            self.proposed.remove(&correlation_id);
+            member.core.handle(now, Input::Service(ServiceInput::CancelTimer { correlation_id }));
+        }
+        parts.into_iter().for_each(|part| self.propose(member, part, now));
     }
 
     /// Returns what is still wanted.

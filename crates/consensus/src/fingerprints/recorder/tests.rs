@@ -189,11 +189,11 @@ fn a_new_cluster_begins_with_no_format_that_a_member_lacks() {
 
 #[test]
 fn a_cluster_stays_in_format_4_until_it_is_activated() {
-    let mut leader = Leader::with(StateVote { newest_format: 7, ..vote(0, A, Position(0), 0) });
+    let mut leader = Leader::with(StateVote { newest_format: 8, ..vote(0, A, Position(0), 0) });
     assert!(matches!(leader.drain(Intent::Serve)[..], [Entry::Marker(it)] if it.format == 4));
     leader.recorder.activate();
     assert!(!leader.recorder.has_running_time());
     let entries = leader.drain(Intent::Serve);
-    assert!(matches!(entries[..], [Entry::Format, Entry::Marker(it)] if it.format == 7));
+    assert!(matches!(entries[..], [Entry::Format, Entry::Marker(it)] if it.format == 8));
     assert!(leader.recorder.has_running_time());
 }

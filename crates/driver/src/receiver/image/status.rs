@@ -37,8 +37,14 @@ impl ReceiverImage {
     /// Plans a status message if the window has changed, or if congestion control forces a message.
     /// Also plans one if the slowest subscriber has consumed more than a quarter of the window
     /// since the last planned message.
-    pub(super) fn plan_status(&mut self, slowest: i64, is_forced: bool) {
+    pub(super) fn plan_status(&mut self, slowest: i64, is_forced: bool, now: Nanos) {
         let window = self.congestion.window();
+        if let Some(link) = &mut self.link {
+            let (offered, step) = (link.offer(slowest, now), link.step_min());
+            if offered > window || self.status.window > window {
+                return self.plan_wide_status(slowest, offered, step);
+            }
+        }
         let mut planned = self.status.position;
         if self.settings.may_be_quiet && slowest > planned {
             // The next periodic message acknowledges everything, so that the sender can be quiet.
@@ -58,6 +64,19 @@ impl ReceiverImage {
         self.status.position = slowest.max(self.status.position);
         self.status.window = window;
         self.status.is_due = true;
+    }
+
+    /// The same for a window that is wider than the first one: plans a message if the sender's
+    /// limit has risen by `step`, or the position by a quarter of the window.
+    fn plan_wide_status(&mut self, slowest: i64, window: i32, step: i64) {
+        let status = &mut self.status;
+        status.is_quiet &= slowest <= status.position;
+        let limit = status.position + i64::from(status.window);
+        status.is_due |= slowest + i64::from(window) >= limit + step
+            || slowest > status.sent_position + i64::from(window / 4);
+        if status.is_due || slowest + i64::from(window) == limit {
+            (status.position, status.window) = (slowest.max(status.position), window);
+        }
     }
 
     /// Sends the status message of a draining image if it is still due. The message tells the

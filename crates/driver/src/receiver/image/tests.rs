@@ -40,6 +40,8 @@ impl Feedback for SentFrames {
     fn send(&mut self, _transport: i64, _to: SocketAddr, frame: &[u8]) {
         self.0.push(frame.to_vec());
     }
+
+    fn make_room(&mut self, _length: usize) {}
 }
 
 type SentDatagrams = Arc<Mutex<Vec<Vec<u8>>>>;

@@ -11,6 +11,7 @@ use super::indexes::set_entries;
 use super::key::encode;
 use super::{DiskIndexes, DiskKey, DiskTable, Maps, row_records, try_decode};
 use crate::Data;
+use crate::state::json_rows::{JsonRows, parse_key};
 use crate::state::record::Cursor;
 use crate::state::table::{describe_rows, in_row, last_key, read_rows, rows_of};
 use crate::state::{Part, Records, Saved, Stored, Unfit, swap};
@@ -137,6 +138,15 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> Stored for DiskTable<K, V, I
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
         describe_rows::<K, V>(record)
+    }
+
+    fn record_as_json(&self, record: &[u8], rows: &mut JsonRows<'_>) -> Result<(), String> {
+        rows.add_record::<K, V>(record)
+    }
+
+    fn find_json(&self, key: &str, rows: &mut JsonRows<'_>) -> Result<(), String> {
+        let key: K = parse_key(key)?;
+        self.get(&key).map_or(Ok(()), |value| rows.add(&key, &value))
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {

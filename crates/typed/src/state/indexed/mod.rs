@@ -11,6 +11,7 @@ use std::ops::Deref;
 
 use cluster_service::managed::TableSize;
 
+use super::json_rows::JsonRows;
 use super::table::{in_row, read_rows, rows_of};
 use super::{Part, Records, Saved, Stored, Unfit, swap};
 use crate::{Data, Table};
@@ -305,6 +306,14 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> Stored for IndexedTable<K
 
     fn describe(&self, record: &[u8]) -> Option<Vec<String>> {
         self.table.describe(record)
+    }
+
+    fn record_as_json(&self, record: &[u8], rows: &mut JsonRows<'_>) -> Result<(), String> {
+        self.table.record_as_json(record, rows)
+    }
+
+    fn find_json(&self, key: &str, rows: &mut JsonRows<'_>) -> Result<(), String> {
+        self.table.find_json(key, rows)
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {

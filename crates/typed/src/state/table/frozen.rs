@@ -8,15 +8,20 @@ use crate::Data;
 use crate::state::Saved;
 use crate::state::record::{Cursor, append};
 
-/// A table in memory without its types. `saved` is the checkpoint of its field.
+/// A table in memory without its types. `saved` is the checkpoint of its field. `reader` tells
+/// apart the snapshot and the copies that are written at the same time.
 pub trait AnyTable {
     /// From now on it keeps the rows that change before they are written, or stops that.
-    fn set_frozen(&mut self, is_frozen: bool);
-    /// The next record of the frozen rows, read back, and whether it is the last.
-    fn next_frozen(&mut self, saved: &Saved) -> Result<(Vec<u8>, bool), String>;
+    fn set_frozen(&mut self, reader: u64, is_frozen: bool);
+    /// The next record of the frozen rows, read back, and whether it is the last. `None` if the
+    /// table was replaced as a whole meanwhile.
+    fn next_frozen(&mut self, reader: u64, saved: &Saved) -> Option<NextRecord>;
 }
 
+type NextRecord = Result<(Vec<u8>, bool), String>;
+
 pub(super) struct Frozen<K, V> {
+    reader: u64,
     /// The last key that is written.
     written: Option<K>,
     /// What later keys had before their first change.
@@ -63,18 +68,21 @@ impl<K: Data + Ord, V: Data> Frozen<K, V> {
 }
 
 impl<K: Data + Ord, V: Data> AnyTable for Table<K, V> {
-    fn set_frozen(&mut self, is_frozen: bool) {
+    fn set_frozen(&mut self, reader: u64, is_frozen: bool) {
         if let Some(journal) = &mut self.journal {
-            journal.frozen = is_frozen.then(|| Frozen { written: None, earlier: BTreeMap::new() });
+            journal.frozen.retain(|it| it.reader != reader);
+            let new = || Frozen { reader, written: None, earlier: BTreeMap::new() };
+            journal.frozen.extend(is_frozen.then(new));
         }
     }
 
-    fn next_frozen(&mut self, saved: &Saved) -> Result<(Vec<u8>, bool), String> {
+    fn next_frozen(&mut self, reader: u64, saved: &Saved) -> Option<NextRecord> {
         let is_own = self.belongs_to(saved);
-        let frozen = self.journal.as_mut().filter(|_| is_own).and_then(|it| it.frozen.as_mut());
-        let record =
-            frozen.ok_or("it was replaced as a whole meanwhile")?.next_record(&self.rows)?;
-        let is_last = record.len() < RECORD_LENGTH;
-        Ok((record, is_last))
+        let journal = self.journal.as_mut().filter(|_| is_own)?;
+        let frozen = journal.frozen.iter_mut().find(|it| it.reader == reader)?;
+        Some(frozen.next_record(&self.rows).map(|record| {
+            let is_last = record.len() < RECORD_LENGTH;
+            (record, is_last)
+        }))
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Journal<K, V> {
     home: Weak<Home<K, V>>,
     /// For code that has no bounds on `K` and `V`.
     copy_rows: CopyRows<K, V>,
-    pub(super) frozen: Option<Frozen<K, V>>,
+    pub(super) frozen: Vec<Frozen<K, V>>,
 }
 
 impl<K: Data + Ord, V: Data> Journal<K, V> {
@@ -38,7 +38,9 @@ impl<K: Data + Ord, V: Data> Journal<K, V> {
     #[inline]
     pub(super) fn note(this: &mut Option<Box<Self>>, key: &K, value: Option<&V>) {
         let Some(this) = this else { return };
-        this.frozen.take_if(|it| it.note(key, value).is_none());
+        if !this.frozen.is_empty() {
+            this.frozen.retain_mut(|it| it.note(key, value).is_some());
+        }
         if this.room == 0 {
             this.compact();
         }
@@ -87,7 +89,7 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
             is_complete: true,
             home: Arc::downgrade(&home),
             copy_rows: Data::copy_of_value,
-            frozen: None,
+            frozen: Vec::new(),
         }));
         *saved = Some(Box::new(home));
     }

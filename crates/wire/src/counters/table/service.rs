@@ -32,7 +32,7 @@ crate::counters! {
     KEY_BYTES = 877, "Service bytes kept for keys" => "service_key_bytes";
     /// How much of its room for idempotency keys the fullest caller uses.
     KEY_FILL = 888, "Service key fill in percent" => "service_key_fill_percent";
-    /// Rows of the table whose name follows in the label; -1 if the rules in force lack it.
+    /// Rows of the table whose name follows in the label; -1 if the version in force lacks it.
     TABLE_ROWS = 948, "Table rows";
     /// Bytes of the numbers and texts in these rows.
     TABLE_BYTES = 949, "Table bytes";

@@ -323,6 +323,8 @@ impl<A: Address> Shop<A> {
         self.fees += u64::from(has_fee);
         self.steps += 1;
         self.history = StateHasher::new().hash(before.digest).hash(command.unwrap_or(0)).finish();
+        // Members that drew other values would differ, also after an undo or a restart.
+        self.history ^= context.try_random_bytes().map_or(0, u64::from_le_bytes);
         self.history = journal::enter(&mut self.journal, self.steps, self.history);
         self.recent.resize(self.steps as usize % 80, self.history);
         let receipt = Receipt { command, has_fee, before, after: self.mark() };

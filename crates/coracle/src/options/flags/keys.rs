@@ -5,8 +5,8 @@ use std::ffi::{OsStr, OsString};
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::error::{Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use coracle::NodeOptions;
-use coracle::keys::{KEYS, Key};
+
+use crate::options::keys::{KEYS, Key, NodeOptions};
 
 pub(super) struct KeyFlags(pub(super) NodeOptions);
 

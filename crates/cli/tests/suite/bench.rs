@@ -1,0 +1,28 @@
+//! Runs `coracle bench transfers` for a moment. Its figures are not judged, but its audits are.
+
+#![allow(clippy::unwrap_used)]
+
+use std::process::Command;
+
+/// The names of the rows of single runs.
+fn rows(further: &[&str]) -> Vec<String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
+    command.args("bench transfers --accounts 1000 --pairs 1 --seconds 1 --warm-up 1".split(' '));
+    let output = command.args(further).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8(output.stdout).unwrap();
+    let name = |line: &str| Some(line.strip_prefix("  1 ")?.split(' ').next()?.to_string());
+    text.lines().filter_map(name).collect()
+}
+
+#[test]
+fn the_ledger_passes_its_audit_with_keys_and_events() {
+    assert_eq!(rows(&["--only", "random ids"]), ["Coracle"]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL, whose programs POSTGRES_BIN names"]
+fn both_ledgers_pass_their_audits_under_each_load() {
+    let programs = std::env::var("POSTGRES_BIN").unwrap();
+    assert_eq!(rows(&["--postgres", &programs]), ["Coracle", "PostgreSQL"].repeat(4));
+}

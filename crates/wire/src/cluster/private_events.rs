@@ -1,0 +1,185 @@
+//! Events that only some consumers may read, and the pages that have them (docs/internals/feed.md).
+//!
+//! ```text
+//! private event:  mark: 8 bytes | salt: 4 bytes | (length u8 | reader)* | 0 | payload
+//! selected event: events left out before it u32 | length u32 | checksum u32 | time i64 | bytes
+//! ```
+
+use alloc::vec::Vec;
+
+use super::feed::{HEADER_LENGTH, Mark};
+
+const MARK: &[u8] = b"\x03\xc7reader";
+const SALT_LENGTH: usize = 4;
+/// The length of a selected event that is hidden too, and only shows where its page ends.
+const HIDDEN: u32 = u32::MAX;
+
+/// The key in the envelope of a gateway's read. It asks for all events, each with its readers.
+/// A caller of the gateway can choose the payload of a query, but not its key.
+pub const FOR_GATEWAY: &[u8] = b"readers";
+
+/// A stored event that names its readers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PrivateEvent<'a> {
+    readers: &'a [u8],
+    /// What the readers get.
+    pub payload: &'a [u8],
+}
+
+impl<'a> PrivateEvent<'a> {
+    /// Appends what precedes the payload. `None` if a name exceeds 255 bytes.
+    ///
+    /// Consumers see the checksums around a hidden event. The salt keeps them from testing guesses.
+    pub fn begin(
+        salt: [u8; SALT_LENGTH],
+        readers: impl IntoIterator<Item = impl AsRef<str>>,
+        target: &mut Vec<u8>,
+    ) -> Option<()> {
+        target.extend_from_slice(MARK);
+        target.extend_from_slice(&salt);
+        for reader in readers.into_iter().filter(|it| !it.as_ref().is_empty()) {
+            target.push(reader.as_ref().len().try_into().ok()?);
+            target.extend_from_slice(reader.as_ref().as_bytes());
+        }
+        target.push(0);
+        Some(())
+    }
+
+    /// `None` for an event that every consumer may read.
+    #[must_use]
+    #[inline]
+    pub fn decode(event: &'a [u8]) -> Option<Self> {
+        let names = event.strip_prefix(MARK)?.get(SALT_LENGTH..)?;
+        let mut end = 0;
+        while let length @ 1.. = *names.get(end)? {
+            end += 1 + usize::from(length);
+        }
+        Some(Self { readers: &names[..end], payload: &names[end + 1..] })
+    }
+
+    /// The payload of an event of either kind.
+    #[must_use]
+    pub fn payload_of(event: &'a [u8]) -> &'a [u8] {
+        Self::decode(event).map_or(event, |it| it.payload)
+    }
+
+    /// The principals that it names.
+    pub fn readers(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut rest = self.readers;
+        core::iter::from_fn(move || {
+            let (length, names) = rest.split_first()?;
+            let (reader, later) = names.split_at_checked(usize::from(*length))?;
+            rest = later;
+            Some(reader)
+        })
+    }
+}
+
+/// Which private events a consumer gets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reader {
+    /// Those that name this principal.
+    Named(Vec<u8>),
+    /// All of them.
+    All,
+    /// All of them with their readers, in order to select for its callers.
+    Gateway,
+}
+
+impl Reader {
+    /// What this reader gets of a stored event.
+    #[must_use]
+    pub fn view<'a>(&self, event: &'a [u8]) -> Option<&'a [u8]> {
+        match (self, PrivateEvent::decode(event)) {
+            (Self::Gateway, _) | (_, None) => Some(event),
+            (Self::Named(name), Some(private)) if private.readers().all(|it| it != name) => None,
+            (_, Some(private)) => Some(private.payload),
+        }
+    }
+
+    /// Writes the events of a page that this reader gets. Returns false if none of the `stored`
+    /// events is private, so that the page can be sent as it is.
+    pub fn select(&self, stored: &[u8], target: &mut Vec<u8>) -> bool {
+        if split(stored).all(|(_, event)| PrivateEvent::decode(event).is_none()) {
+            return false;
+        }
+        target.clear();
+        let (mut events, mut left_out) = (split(stored).peekable(), 0_u32);
+        while let Some((header, event)) = events.next() {
+            let view = self.view(event);
+            if view.is_none() && events.peek().is_some() {
+                left_out += 1;
+                continue;
+            }
+            let length = view.and_then(|it| it.len().try_into().ok()).unwrap_or(HIDDEN);
+            target.extend_from_slice(&core::mem::take(&mut left_out).to_le_bytes());
+            target.extend_from_slice(&length.to_le_bytes());
+            target.extend_from_slice(&header[4..]);
+            target.extend_from_slice(view.unwrap_or_default());
+        }
+        true
+    }
+}
+
+/// The header and the bytes of each stored event.
+fn split(mut stored: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    core::iter::from_fn(move || {
+        let length = u32::from_le_bytes(*stored.first_chunk()?) as usize;
+        let (header, rest) = stored.split_at_checked(HEADER_LENGTH)?;
+        let (event, rest) = rest.split_at_checked(length)?;
+        stored = rest;
+        Some((header, event))
+    })
+}
+
+/// Takes the next selected event from `bytes`, and moves `mark` to its end. The outer `None` means
+/// that it is incomplete, and the inner one that it is hidden.
+pub fn take_selected<'a>(mark: &mut Mark, bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    let (left_out, stored) = bytes.split_first_chunk()?;
+    let number = mark.number.checked_add(1 + i64::from(u32::from_le_bytes(*left_out)))?;
+    let end = Mark::stored(number, stored)?;
+    let length = Some(u32::from_le_bytes(*stored.first_chunk()?)).filter(|it| *it != HIDDEN);
+    let (event, rest) = stored[HEADER_LENGTH..].split_at_checked(length.unwrap_or(0) as usize)?;
+    (*mark, *bytes) = (end, rest);
+    Some(length.map(|_| event))
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+
+    fn private(readers: &[&str], payload: &str) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        PrivateEvent::begin(*b"salt", readers, &mut bytes).unwrap();
+        [&bytes, payload.as_bytes()].concat()
+    }
+
+    #[test]
+    fn a_private_event_has_the_documented_bytes_and_a_truncated_head_is_none() {
+        let bytes = private(&["ann", "", "bo"], "x");
+        assert_eq!(bytes, b"\x03\xc7readersalt\x03ann\x02bo\0x");
+        assert!(PrivateEvent::decode(&bytes).unwrap().readers().eq([&b"ann"[..], b"bo"]));
+        assert!((0..bytes.len() - 1).all(|end| PrivateEvent::decode(&bytes[..end]).is_none()));
+        assert_eq!(PrivateEvent::begin([0; 4], ["a".repeat(256)], &mut Vec::new()), None);
+    }
+
+    #[test]
+    fn a_selection_has_only_the_events_of_its_reader_and_ends_where_the_page_does() {
+        let events = [private(&["bo"], "1"), private(&["ann"], "2"), vec![b'3'], private(&[], "4")];
+        let (mut end, mut stored, mut page) = (Mark::default(), Vec::new(), Vec::new());
+        events.iter().for_each(|it| end.append(7, it, &mut stored));
+        for (reader, expected) in [(Reader::Named("ann".into()), "23"), (Reader::All, "1234")] {
+            assert!(reader.select(&stored, &mut page));
+            let (mut mark, mut rest, mut read) = (Mark::default(), &page[..], Vec::new());
+            while let Some(event) = take_selected(&mut mark, &mut rest) {
+                assert!(event.is_none_or(|it| i64::from(it[0] - b'0') == mark.number));
+                read.extend_from_slice(event.unwrap_or_default());
+            }
+            assert_eq!((&read[..], mark, rest.len()), (expected.as_bytes(), end, 0));
+        }
+    }
+}
