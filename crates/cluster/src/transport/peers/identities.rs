@@ -201,6 +201,10 @@ impl Peers {
     }
 
     /// Sends this member's claim to the others, if that is due.
+    ///
+    /// It also goes to members that have sent no proof yet, as it does with a canvass. A member
+    /// canvasses only once its services have started, for which they may need files of the others.
+    /// If all members wait like that, this is the first message that has a proof.
     pub(crate) fn send_claim(&mut self, now: Nanos) {
         let Identities { own, next_report, encoded, .. } = &mut self.identities;
         if now < *next_report {
@@ -211,7 +215,11 @@ impl Peers {
         let length = encoded.0.len();
         self.buffer.resize(length.max(self.buffer.len()), 0);
         self.buffer[..length].copy_from_slice(&encoded.0);
-        self.send_to_all(|_| Ok(length));
+        for index in 0..self.links.len() {
+            if let Some(&to) = self.links.keys().nth(index) {
+                self.send_encoded(to, length);
+            }
+        }
     }
 }
 

@@ -95,6 +95,18 @@ fn files_that_are_damaged_on_all_members_are_put_together() -> TestResult {
     Ok(())
 }
 
+/// None of them gets as far as a canvass, so that cannot be how they prove the secret.
+#[test]
+fn members_with_a_secret_that_all_lack_a_file_start_with_those_of_the_others() -> TestResult {
+    let mut fixture = cluster(3, 3, &format!("{PURGES}secret yes\n"))?;
+    let paths = paths(&fixture, 0);
+    (0..3).for_each(|member| fixture.kill(member));
+    assert!((0..3).all(|member| fixture.remove_file(member, &paths[member % 2])));
+    (0..3).for_each(|member| fixture.start(member));
+    assert!(fixture.wait(4_000, |it| it.has_all_table_files())?, "{}", fixture.errors(0));
+    fixture.finish().map(drop)
+}
+
 #[test]
 fn a_member_waits_for_the_only_one_that_has_a_file() -> TestResult {
     let mut fixture = cluster(4, 3, PURGES)?;
