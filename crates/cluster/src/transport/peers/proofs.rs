@@ -67,8 +67,8 @@ impl Proofs {
 
     /// Whether `message` may be sent to the member `to`. If `to` must send proofs and its last
     /// message had no valid one, it gets only the messages that begin an election, and so learns of
-    /// no leader to follow. A member with the right secret soon gets all messages: from its start on,
-    /// it sends the identity of its log with a proof.
+    /// no leader to follow. A member with the right secret soon gets all messages: from its start
+    /// on, it sends the identity of its log with a proof.
     pub(super) fn may_send(&self, to: MemberId, message: &PeerMessage) -> bool {
         self.is_trusted(to)
             || matches!(message, PeerMessage::CanvassPosition(_) | PeerMessage::RequestVote(_))
