@@ -96,6 +96,10 @@
 //! call `Consensus::poll_clock_report`, and then `Consensus::announce_time`. An agent that calls
 //! neither gives the log the time of its own wall clock.
 //!
+//! **Member lists**: pass in the newest list of the log as [`Extension::WantedMembers`], also right
+//! after the start. Store it before you answer the next [`Persist`] action. An agent that passes in
+//! no list keeps the configured members.
+//!
 //! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Extension::Read`], and call
 //! [`Consensus::drain_read_messages`] while [`Status::has_reads`]. A service may answer once it has
 //! reached [`Status::read_position`].
@@ -153,6 +157,7 @@ pub use log::term::{Incoherent, TermRecord, TermTable};
 pub use log::{Admit, SessionHeader};
 #[allow(deprecated)] // For programs that use the earlier name.
 pub use membership::Known;
+pub use membership::change::{ChangeError, MEMBERS_MAX, MemberChange};
 #[doc(hidden)]
 pub use membership::identity::{
     IdentityRole, IdentityState, LogClaim, SourceIdentity, excluded_members, next_identity,

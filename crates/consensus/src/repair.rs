@@ -316,7 +316,7 @@ impl Context {
     fn record_doubtful_term(&mut self) {
         let is_end_damaged = self.needed_hole().is_some()
             && self.holes.ranges.last().is_some_and(|hole| hole.to >= self.log.recorded);
-        let is_lost = is_end_damaged && self.members.len() > self.config.quorum();
+        let is_lost = is_end_damaged && self.members.others().count() >= self.config.quorum();
         if let Some(TermRecord { term, base }) = self.holes.doubtful_term.take_if(|_| is_lost) {
             let loss = Loss { cut: None, term, acknowledged: base };
             let loss = self.loss.map_or(loss, |known| known.and(loss));

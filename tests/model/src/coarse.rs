@@ -90,6 +90,9 @@ impl World {
                     self.receive_lower_commits(out, state, member);
                 }
             }
+            if self.setup.has_lists() {
+                self.change_members(out, state, member);
+            }
             if self.setup.has_snapshots {
                 self.expand_coarse_event(out, state, member, EventKey::Snapshot);
             }
@@ -119,6 +122,26 @@ impl World {
                 self.expand_coarse_event(out, &without, to, EventKey::Deliver(message));
             }
         }
+    }
+
+    /// Adds the states in which a member learns the next list, or stands with the wanted members.
+    fn change_members(&mut self, out: &mut Successors, state: &State, member: usize) {
+        self.expand_coarse_event(out, state, member, EventKey::LearnList);
+        let leads = self.member(state, member).leads;
+        // A single member leads without a canvass.
+        if leads && self.setup.has_crashes {
+            self.expand_coarse_event(out, state, member, EventKey::Restart);
+        }
+        if !leads && self.election_state(state, member) != ElectionState::Canvass {
+            return;
+        }
+        let mark = out.mark();
+        if let Some((next, _)) = self.advance(out, state, member, EventKey::ProposeList) {
+            self.become_candidate(out, &next, member, true);
+            self.become_candidate(out, &next, member, false);
+            self.stabilise_all(out, &next);
+        }
+        out.rewind(mark);
     }
 
     /// Adds the states in which a member receives a message of a leader that it does not follow.

@@ -52,6 +52,8 @@ impl World {
             (may_lose_disk, EventKey::LoseDisk),
             (self.may_replace_disk(state, member), EventKey::ReplaceDisk),
             (self.member(state, member).node.is_alone, EventKey::Grow),
+            (setup.has_lists(), EventKey::LearnList),
+            (setup.has_lists(), EventKey::ProposeList),
         ];
         let events = events.into_iter().filter(|(is_possible, _)| *is_possible);
         let keys = events.map(|(_, key)| key).chain(self.next_log_event(state, member));

@@ -16,6 +16,7 @@ pub mod fault;
 mod fine;
 pub mod fork;
 pub mod hash;
+pub mod lists;
 pub mod liveness;
 pub mod member;
 pub mod message;

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use coracle_model::lists::Lists;
 use coracle_model::liveness::Liveness;
 use coracle_model::mutation;
 use coracle_model::search::{Limits, Report, Search, Verdict};
@@ -69,6 +70,10 @@ struct Arguments {
     /// Member 0 is alone at first, and later restarts with the list of all members.
     #[arg(long)]
     growth: bool,
+    /// The members change while the cluster runs, through these lists. With 012,01 member 2 leaves.
+    #[arg(long, conflicts_with_all = ["growth", "fork", "live", "stalls", "purges", "installs"])]
+    #[arg(conflicts_with_all = ["corruptions", "damages", "lost_disks"])]
+    lists: Option<Lists>,
     /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
     #[arg(long, alias = "rots", default_value_t = 0)]
     corruptions: u32,
@@ -142,6 +147,7 @@ impl Arguments {
         setup.lost_disks = self.lost_disks;
         setup.replaced_disks = self.replaced_disks;
         setup.has_growth = self.growth;
+        setup.lists = self.lists.unwrap_or_default();
         setup.corruptions = self.corruptions;
         setup.damages = self.damages;
         setup.has_slow_pieces = self.slow_pieces;

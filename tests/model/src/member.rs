@@ -91,6 +91,9 @@ impl MemberState {
             if let Some(known) = &disk.memberships {
                 known.digest(&rename, word);
             }
+            for list in disk.lists.all() {
+                word(list.iter().map(|&member| 1 << rename(member).0).sum());
+            }
             node.digest_damage(word);
             let agent = &node.agent;
             if let Some(publication) = &agent.publication {
@@ -311,10 +314,16 @@ impl Ghost {
 
     /// Minimum number of disks that must have each committed entry: a quorum, less one if a disk
     /// was replaced. If the cluster grows or forks, one disk is enough, because at first there is
-    /// only one member.
+    /// only one member. If the members change, the smallest list counts.
     fn copies_min(&self, setup: &Setup) -> usize {
         let replaced = usize::from(self.replaced_disks > 0);
-        if setup.has_growth || !self.histories.is_empty() { 1 } else { setup.quorum() - replaced }
+        let quorum = setup
+            .lists
+            .all()
+            .map(|list| list.len() / 2 + 1)
+            .min()
+            .unwrap_or_else(|| setup.quorum());
+        if setup.has_growth || !self.histories.is_empty() { 1 } else { quorum - replaced }
     }
 
     /// The members for which the invariants hold.

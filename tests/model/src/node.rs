@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use consensus::{
-    Config, Consensus, Incarnation, Input, KnownMemberships, LeadershipTermId, Loss, MemberId,
-    RecordingId, Recovery, TermRecord, Timeouts,
+    Config, Consensus, Extension, Incarnation, Input, KnownMemberships, LeadershipTermId, Loss,
+    MemberId, RecordingId, Recovery, TermRecord, Timeouts,
 };
 use wire::position::Position;
 use wire::time::{EpochNanos, Nanos, Now};
 
+use crate::lists::Lists;
 use crate::message::Message;
 use crate::repair::{Repair, RepairEvent};
 use crate::run::Run;
@@ -60,6 +61,8 @@ pub struct Disk {
     /// The stored memberships that may be in force: see docs/internals/safety.md. `None` stands
     /// for the initial membership: all configured members, each with its original disk.
     pub memberships: Option<KnownMemberships>,
+    /// The list that the member has stored, and those that it has yet to learn.
+    pub lists: Lists,
 }
 
 impl Disk {
@@ -171,6 +174,10 @@ pub enum Event {
     KeepLog,
     /// The member restarts with the member list of a larger cluster.
     Grow,
+    /// The member learns the next list that the log wants.
+    LearnList,
+    /// The member is to propose the wanted members in its next election.
+    ProposeList,
     /// The archive finds that the log recording is corrupt from this log index on.
     Corrupt(usize),
     /// A snapshot at the commit position becomes durable.
@@ -284,7 +291,18 @@ impl Node {
         if let Some(rule) = setup.skipped_repair_rule {
             core.switch_off_for_repair(rule);
         }
-        Self { id, core, disk, agent: Agent::default(), repair: Repair::default(), now, is_alone }
+        let (agent, repair) = Default::default();
+        let mut node = Self { id, core, disk, agent, repair, now, is_alone };
+        node.pass_in_list();
+        node
+    }
+
+    /// Tells the core which members the stored list wants.
+    pub(crate) fn pass_in_list(&mut self) {
+        if let Some(members) = self.disk.lists.wanted() {
+            let wanted = Extension::WantedMembers { members: &members, is_in_force: false };
+            self.core.handle_extension(self.time(), wanted);
+        }
     }
 
     /// A member with an empty disk, at its first start.
@@ -293,12 +311,13 @@ impl Node {
         // A growing cluster begins with member 0 alone, and without a settled (committed)
         // membership.
         let memberships = setup.has_growth.then(KnownMemberships::default);
+        let memberships = memberships.or_else(|| setup.lists.first_memberships(id));
         let is_alone = setup.has_growth && id == 0;
         Self::start_and_tick(
             setup,
             id,
             is_alone,
-            Disk { candidate_term: -1, memberships, ..Disk::default() },
+            Disk { candidate_term: -1, memberships, lists: setup.lists, ..Disk::default() },
         )
     }
 

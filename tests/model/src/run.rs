@@ -73,29 +73,29 @@ impl<'a> Run<'a> {
                 self.node.now += EXPIRY_NS;
                 self.handle_and_tick(&Input::Tick);
             }
-            Event::Restart => {
-                let disk = self.node.disk.clone();
-                self.node =
-                    Node::start_and_tick(self.setup, self.node.id, self.node.is_alone, disk);
+            Event::Restart => self.restart(self.node.is_alone, self.node.disk.clone()),
+            Event::KeepLog => self.restart(false, self.node.disk.clone().kept(self.node.id)),
+            // `false`: the member list no longer names only this member.
+            Event::Grow => self.restart(false, self.node.disk.clone()),
+            Event::LearnList => {
+                let Some(next) = self.node.disk.lists.next() else { return false };
+                self.node.disk.lists = next;
+                self.node.pass_in_list();
+                self.handle_and_tick(&Input::Tick);
             }
-            Event::KeepLog => {
-                let disk = self.node.disk.clone().kept(self.node.id);
-                self.node = Node::start_and_tick(self.setup, self.node.id, false, disk);
-            }
-            Event::Grow => {
-                let disk = self.node.disk.clone();
-                // `false`: the member list no longer names only this member.
-                self.node = Node::start_and_tick(self.setup, self.node.id, false, disk);
+            Event::ProposeList => {
+                self.node.core.propose_wanted_members(self.node.time());
+                self.handle_and_tick(&Input::Tick);
             }
             Event::ReplaceDisk => {
                 // The new disk stores no membership. `None` would be wrong here, because it stands
                 // for the initial membership: all configured members with their original disks.
                 let memberships = Some(KnownMemberships::default());
                 let replacements = self.node.disk.replacements + 1;
-                let disk =
-                    Disk { candidate_term: -1, replacements, memberships, ..Disk::default() };
-                self.node =
-                    Node::start_and_tick(self.setup, self.node.id, self.node.is_alone, disk);
+                // The other members pass the list on.
+                let empty =
+                    Disk { candidate_term: -1, lists: self.node.disk.lists, ..Disk::default() };
+                self.restart(self.node.is_alone, Disk { replacements, memberships, ..empty });
             }
             Event::LoseDisk => self.node = Node::with_empty_disk(self.setup, self.node.id),
             Event::Corrupt(from) if self.node.disk.intact_entry(*from).is_none() => return false,
@@ -133,6 +133,10 @@ impl<'a> Run<'a> {
             self.handle_and_tick(&Input::Tick);
         }
         true
+    }
+
+    fn restart(&mut self, is_alone: bool, disk: Disk) {
+        self.node = Node::start_and_tick(self.setup, self.node.id, is_alone, disk);
     }
 
     /// The leader's replay arrives. Returns false if this member does not wait for that replay.

@@ -7,6 +7,7 @@ use consensus::repair::RepairRule;
 use consensus::storage::{StorageRule, StorageRules};
 use consensus::{ProgressRule, Rules};
 
+use crate::lists::Lists;
 use crate::storage::SNAPSHOT_ENTRIES_MAX;
 use crate::world::{MEMBERS_MAX, SLOT_COUNT};
 
@@ -56,6 +57,8 @@ pub struct Setup {
     /// At first, the member list of member 0 contains only member 0. Later that member restarts
     /// with the list of all members.
     pub has_growth: bool,
+    /// The members change while the cluster runs: see [`crate::lists`].
+    pub lists: Lists,
     /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
     pub corruptions: u32,
     /// Maximum number of times that an entry is damaged: see [`crate::repair`].
@@ -110,6 +113,7 @@ impl Setup {
             lost_disks: 0,
             replaced_disks: 0,
             has_growth: false,
+            lists: Lists::default(),
             corruptions: 0,
             damages: 0,
             has_slow_pieces: false,
@@ -159,6 +163,12 @@ impl Setup {
         if !(1..=MEMBERS_MAX).contains(&members) {
             return Err(format!("--members {members}: expected 1 to {MEMBERS_MAX}"));
         }
+        if let Some(id) = self.lists.all().flatten().find(|id| id.0 as usize >= members) {
+            return Err(format!("--lists: member {} is not among {members} members", id.0));
+        }
+        if self.replaced_disks > 0 && self.lists.all().any(|list| list.len() == 1) {
+            return Err("--lists: a single member does not survive a replaced disk".into());
+        }
         if self.has_installs && self.entries > SNAPSHOT_ENTRIES_MAX {
             let entries = self.entries;
             return Err(format!(
@@ -194,7 +204,13 @@ impl Setup {
     /// replaced disks and new members, introductions never change, so the search leaves them out.
     #[must_use]
     pub fn has_introductions(&self) -> bool {
-        self.replaced_disks > 0 || self.has_growth || self.has_fork
+        self.replaced_disks > 0 || self.has_growth || self.has_fork || self.has_lists()
+    }
+
+    /// Whether the members change while the cluster runs.
+    #[must_use]
+    pub fn has_lists(&self) -> bool {
+        self.lists != Lists::default()
     }
 
     /// The number of members that form a quorum.

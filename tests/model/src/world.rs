@@ -19,6 +19,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::digest_check::DigestCheck;
 use crate::hash::{Renaming, hash_words};
+use crate::lists::Lists;
 use crate::member::{Ghost, MemberState};
 use crate::message::{Body, Message};
 use crate::node::Node;
@@ -158,9 +159,13 @@ impl World {
             *slot = self.intern(Node::with_empty_disk(&self.setup, id));
         }
         state[self.setup.members] = self.intern_ghost(Ghost::new(&self.setup));
-        let messages =
-            (0..self.setup.members).map(|member| self.member(&state, member).deliverable.clone());
-        self.startup_messages = messages.flatten().collect();
+        // With a static list, each member sends to all others.
+        let with_all = Setup { lists: Lists::default(), ..self.setup };
+        self.startup_messages.clear();
+        for id in 0..self.setup.members {
+            let node = self.intern(Node::with_empty_disk(&with_all, id));
+            self.startup_messages.extend(&self.members[node as usize].deliverable);
+        }
         state
     }
 

@@ -160,6 +160,33 @@ fn the_check_fails_without_each_of_the_rules_for_holes() {
     assert!(without("reread", 0, 2, 1).contains("gives entry 0 as one of term 0"));
 }
 
+fn with_lists(lists: &str, members: usize, setup: Setup) -> Setup {
+    Setup { members, lists: lists.parse().unwrap(), ..setup }
+}
+
+#[test]
+fn members_join_and_leave_without_loss_of_committed_entries() {
+    for lists in ["0,01,1", "01,0"] {
+        let (search, report) = run(with_lists(lists, 2, Setup::new(2, 2)));
+        assert_eq!(report.verdict, Verdict::Exhausted);
+        let states: Vec<_> = (0..search.len()).map(|index| search.state(index)).collect();
+        let world = &search.world;
+        let voter_counts: std::collections::BTreeSet<usize> = (states.iter())
+            .flat_map(|state| [0, 1].map(|member| world.member(state, member)))
+            .filter(|member| member.leads && member.commit_position > 0)
+            .map(|member| member.node.core.status().voters().len())
+            .collect();
+        assert_eq!(voter_counts, [1, 2].into());
+    }
+}
+
+#[test]
+fn the_check_fails_if_a_change_of_members_needs_no_old_majority() {
+    let setup = with_lists("0,01,1", 2, Setup::new(2, 1).without("known").unwrap());
+    let text = violation(setup);
+    assert!(text.contains("lead") || text.contains("led"), "{text}");
+}
+
 #[test]
 fn the_liveness_check_fails_if_leaders_never_step_down() {
     let (search, _) = run(Setup::new(2, 1).without("l4").unwrap());

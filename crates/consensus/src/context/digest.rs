@@ -64,6 +64,12 @@ impl DigestWriter<'_> {
         self.word(i64::from(new_id.0));
     }
 
+    /// Adds a set of members, whose new ids must be below 63.
+    fn members(&mut self, members: &[MemberId]) {
+        let bits = members.iter().map(|&member| 1 << (self.rename)(member).0).sum();
+        self.word(bits);
+    }
+
     pub(crate) fn maybe_member(&mut self, member: Option<MemberId>) {
         match member {
             Some(member) => self.member(member),
@@ -186,8 +192,9 @@ impl Context {
             now,
             log,
             votes,
-            electorate,
+            electorate: _,
             members,
+            wanted: _,
             leadership,
             // `waits` affects only two things. One is timeouts below 10 s, which the model does not
             // have. The other is how long a nomination lasts, but the model check ends each
@@ -216,8 +223,8 @@ impl Context {
             commit_position,
             closed_leader,
             unreachable_term: _,
-            // `succession` affects only the time at which waits end. In the model, each wait may
-            // end at any time.
+            // Apart from `proposes_wanted`, `succession` affects only the time at which waits end.
+            // In the model, each wait may end at any time.
             succession: _,
             last_update,
             verified,
@@ -246,7 +253,6 @@ impl Context {
         writer.term(votes.promised());
         writer.loss(*loss);
         writer.holes(holes);
-        electorate.known.constraints().for_each(|known| known.write_digest(writer));
         self.write_memberships(leads || follows, writer);
         writer.maybe_member(*leader);
         writer.word(*role as i64);
@@ -311,7 +317,15 @@ impl Context {
     /// They are left out while this member follows or leads.
     ///
     /// If this member is a candidate or the leader, also adds the membership that it has proposed.
+    /// The stored memberships and the wanted members come first.
     fn write_memberships(&self, has_leader: bool, writer: &mut DigestWriter<'_>) {
+        self.electorate.known.constraints().for_each(|known| known.write_digest(writer));
+        if let Some(wanted) = &self.wanted {
+            writer.members(&wanted.members);
+            writer.members(&self.config.members);
+            writer.flag(wanted.is_in_force);
+            writer.flag(self.proposes_wanted());
+        }
         if !has_leader {
             self.membership_in(LeadershipTermId::NONE).write_digest(writer);
             let mut constraints: Vec<_> = self.constraints();
@@ -359,7 +373,7 @@ impl Members {
         let timeout = ctx.wait(Wait::Heartbeat);
         let with_all_positions = writer.with_fine_steps || ctx.config.rules != Rules::default();
         let mut members: [Option<&Member>; 16] = [None; 16];
-        for member in self.iter() {
+        for member in self.with_guests() {
             let new_id = (writer.rename)(member.id).0;
             if let Some(slot) =
                 usize::try_from(new_id).ok().and_then(|index| members.get_mut(index))
@@ -381,6 +395,9 @@ impl Members {
                 catchup,
                 terminated: _,
             } = member;
+            if ctx.wanted.is_some() {
+                writer.member(*id);
+            }
             if *id == ctx.id() {
                 writer.word(-7);
                 continue;

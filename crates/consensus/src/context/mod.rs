@@ -23,6 +23,7 @@ use crate::log::clock::watch::ClockWatch;
 use crate::log::loss::Loss;
 use crate::log::own_log::Log;
 use crate::log::term::{Incoherent, TermRecord, TermTable};
+use crate::membership::change::Wanted;
 use crate::membership::member::Members;
 use crate::membership::{KnownMemberships, Membership};
 use crate::progress::Progress;
@@ -143,6 +144,8 @@ pub(crate) struct Context {
     pub(crate) votes: Votes,
     pub(crate) electorate: Electorate,
     pub(crate) members: Members,
+    /// `None` while the members are those of the configuration.
+    pub(crate) wanted: Option<Wanted>,
     pub(crate) leadership: Leadership,
     pub(crate) waits: Waits,
     pub(crate) history: ElectionHistory,
@@ -191,6 +194,7 @@ impl Context {
                 followed: None,
             },
             members: Members::new(config.member_id, &config.members),
+            wanted: None,
             leadership: Leadership::new(term, now.mono),
             waits: Waits::new(config.timeouts, seed),
             history: ElectionHistory {
@@ -266,10 +270,10 @@ impl Context {
     }
 
     /// Whether this member may become candidate: no other member is the appointed leader, and this
-    /// one has neither lost a part of its log (H1), nor a needed hole (R3).
+    /// one is a voter, and has neither lost a part of its log (H1), nor a needed hole (R3).
     pub(crate) fn may_be_candidate(&self) -> bool {
         let is_other_appointed = self.config.appointed_leader.is_some_and(|id| id != self.id());
-        !is_other_appointed && !self.is_non_voting() && !self.stands_back()
+        !is_other_appointed && self.is_voter() && !self.is_non_voting() && !self.stands_back()
     }
 
     /// Whether an election waits for the report and the vote of a member, until a timeout. It does
@@ -318,7 +322,7 @@ impl Context {
     }
 
     pub(crate) fn send_all(&mut self, message: &PeerMessage) {
-        for to in self.members.others() {
+        for to in self.members.receivers() {
             self.out.send(to, message.clone());
         }
     }

@@ -57,6 +57,10 @@ impl BallotTimer {
 /// docs/internals/election.md). Returns to the canvass if the term id would overflow, or if
 /// [`propose`] fails.
 pub(crate) fn become_candidate(ctx: &mut Context) -> Election {
+    // A new list may have arrived during the nomination.
+    if !ctx.is_voter() {
+        return canvass::enter(ctx);
+    }
     let Some(term) = ctx.next_candidate_term() else { return canvass::enter(ctx) };
     // Gives up the membership (set of voting members) that this member proposed last. Otherwise
     // that membership would count as one that may be in force, and this member would need a
@@ -112,14 +116,16 @@ pub(crate) fn propose(ctx: &mut Context, membership: Membership) -> bool {
     is_stored
 }
 
-/// Whether this member may vote for the candidate. Both must be configured with the same members,
-/// and the candidate's membership must contain the id of this member's present cluster directory. A
-/// member whose directory was replaced, as after the loss of a disk, counts as a different member
-/// (docs/internals/safety.md). Candidates that run Aeron send no membership and are accepted.
+/// Whether this member may vote for the candidate. It must accept the candidate's members. Unless
+/// this member leaves, the candidate's membership must contain the id of its present cluster
+/// directory. A member whose directory was replaced, as after the loss of a disk, counts as a
+/// different member (docs/internals/safety.md). Candidates that run Aeron send no membership and
+/// are accepted.
 fn may_vote_for(ctx: &Context, candidate: MemberId) -> bool {
     let membership = ctx.members.get(candidate).and_then(Member::membership);
-    membership.is_none_or(|proposal| proposal.is_of(&ctx.config.members))
-        && ctx.is_in_membership_of(candidate)
+    membership.is_none_or(|proposal| ctx.accepts_members_of(proposal))
+        && (ctx.is_in_membership_of(candidate)
+            || membership.is_some_and(|proposal| ctx.votes_as_guest(proposal)))
 }
 
 /// Stores the membership that a candidate proposes, before the vote for the candidate. Returns

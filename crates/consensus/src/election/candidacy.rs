@@ -67,6 +67,7 @@ impl Context {
 
     /// Stores the introduction that a member sent.
     pub(crate) fn introduce(&mut self, from: MemberId, introduction: &Introduction) {
+        let is_guest = !self.members.contains(from);
         let Some(member) = self.members.get_mut(from) else { return };
         let before = member.introduction.as_ref().map(|before| before.incarnation);
         if before != Some(introduction.incarnation) {
@@ -75,6 +76,8 @@ impl Context {
             member.ready_position = None;
             member.acknowledged_at = None;
             member.newcomer_at = None;
+            // No proposal names the directory of a guest, so its vote is that of the latest one.
+            member.vote = member.vote.filter(|_| !is_guest);
         }
         if member.introduction.as_ref() != Some(introduction) {
             member.introduction = Some(introduction.clone());
@@ -86,7 +89,7 @@ impl Context {
     /// ended](Self::has_ended). A new cluster has no settled membership: the candidate then needs a
     /// majority in every proposed one.
     pub(crate) fn constraints(&self) -> Vec<&Membership> {
-        let introductions = self.members.iter().filter_map(|member| member.introduction.as_ref());
+        let introductions = self.members.with_guests().filter_map(|it| it.introduction.as_ref());
         let reported = introductions.map(|introduction| &introduction.known);
         let all: Vec<&KnownMemberships> =
             core::iter::once(&self.electorate.known).chain(reported).collect();
@@ -225,6 +228,7 @@ impl Context {
         } else {
             self.persist_known(known);
         }
+        self.follow_voters();
     }
 
     fn persist_known(&mut self, known: KnownMemberships) {
@@ -234,8 +238,8 @@ impl Context {
         }
     }
 
-    /// The membership that this member would propose in `term`: the members of its configuration,
-    /// with the directories that it knows.
+    /// The membership that this member would propose in `term`: its voters, with the directories
+    /// that it knows.
     pub(crate) fn membership_in(&self, term: LeadershipTermId) -> Membership {
         let mut constraints = self.constraints();
         // A leader that admits a member before its first entry ends its own proposal. If it forgot
@@ -284,13 +288,16 @@ impl Context {
         // that have not reported yet. So every member must have reported its directory, unless an
         // operator has declared the cluster as new.
         (!constraints.is_empty() || self.config.is_new_cluster || membership.is_complete())
+            // A wanted list shows that there is a log, even if the list names only this member.
+            && (!constraints.is_empty() || self.wanted.is_none())
             && membership.has_majority(&votes)
             && (constraints.iter().all(|constraint| constraint.allows(&votes))
                 || !self.config.rules.majority_of_known_memberships)
     }
 
     /// The seats in `membership` of this member, and of the members for which `is_voter` is true.
-    /// Omits a member whose directory is not the one in the membership.
+    /// Omits a member whose directory is not the one in the membership. Adds the guests for which
+    /// `is_voter` is true, because earlier memberships may have seats for them.
     fn voting_seats(
         &self,
         membership: &Membership,
@@ -307,7 +314,12 @@ impl Context {
             (is_voter(member) && has_same_directory)
                 .then_some(Seat { incarnation: reported, ..seat })
         };
-        membership.seats.iter().filter_map(voting_seat).collect()
+        let guest_seat = |guest: &Member| {
+            let incarnation = guest.introduction.as_ref()?.incarnation;
+            is_voter(guest).then_some(Seat { member: guest.id, incarnation })
+        };
+        let guests = self.members.guests().filter_map(guest_seat);
+        membership.seats.iter().filter_map(voting_seat).chain(guests).collect()
     }
 
     /// Whether the membership of a leader or candidate includes this member with its present
@@ -341,6 +353,7 @@ impl Context {
             self.electorate.known.settled.as_ref().and_then(|it| it.incarnation_of(self.id()));
         let term = self.log.terms.records().last();
         self.out.is_consensus_persisted()
+            && self.is_voter()
             && (seat.is_some_and(|it| it.may_be(self.electorate.incarnation))
                 || term.is_some_and(|it| it.base < self.log.committed()))
     }
@@ -360,7 +373,8 @@ impl Context {
 
     /// Why no leader can be elected, for the error log. `None` while an election may succeed.
     pub(crate) fn obstacle(&self, election: &Election) -> Option<Obstacle> {
-        if election.state() != ElectionState::Canvass {
+        let takes_part = self.is_voter() && self.is_wanted(self.id());
+        if election.state() != ElectionState::Canvass || !takes_part {
             return None;
         }
         let membership = self.membership_in(self.votes.candidate());

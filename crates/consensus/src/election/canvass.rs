@@ -190,6 +190,10 @@ impl Canvass {
     }
 
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
+        if ctx.is_retired() {
+            return Election::Canvass(self);
+        }
+        ctx.choose_voters();
         let now = ctx.mono();
         let interval = ctx.wait(Wait::CanvassInterval);
         if is_due(self.last_sent, interval, now) {
@@ -220,6 +224,7 @@ impl Canvass {
         let is_candidate = ctx.members.is_unanimous_candidate(own, |id| ctx.is_awaited(id), quorum)
             || is_quorum_enough && ctx.members.is_quorum_candidate(own, quorum);
         let is_candidate = is_candidate
+            && !ctx.awaits_joiner()
             && ctx.is_electable(&ctx.membership_in(ctx.votes.candidate()), |member| {
                 ctx.members.would_vote(member, own)
             });
@@ -267,7 +272,7 @@ impl Canvass {
         // The leader's membership lacks this member, or names another cluster directory for it, for
         // example because this member's disk was replaced. The leader may begin another election to
         // include this member.
-        if !ctx.is_in_membership_of(leader) {
+        if !ctx.is_in_membership_of(leader) && !ctx.joins_under(leader) {
             return Election::Canvass(self);
         }
         if ctx.config.rules.v1_promise && term < ctx.votes.promised() {
@@ -341,6 +346,7 @@ impl Canvass {
         // candidate it would propose its own list, and later candidates would need a majority of
         // that list too. But members with different lists do not vote for each other, so perhaps
         // no later candidate could win.
+        ctx.choose_voters();
         let may_stand = ctx.may_be_candidate() && !ctx.stands_aside();
         if ctx.members.has_other_member_list(leader) || !may_stand {
             ballot::force_election(ctx);

@@ -66,9 +66,9 @@ pub(crate) struct Leader {
     /// The commit position when the quorum position last fell below it. The counter `quorum_fell`
     /// counts only one fall for each commit position.
     quorum_fell_at: Option<Position>,
-    /// Whether an entry of the term was committed. This leader's membership (set of voting members)
-    /// has then replaced all earlier ones: see [`crate::membership`].
-    is_settled: bool,
+    /// When an entry of the term was first committed. This leader's membership (set of voting
+    /// members) has then replaced all earlier ones: see [`crate::membership`].
+    pub(crate) settled_at: Option<Nanos>,
     /// When this leader completed its election. Until then, this is the time at which it won the
     /// ballot.
     completed_at: Nanos,
@@ -101,7 +101,7 @@ pub(crate) fn win(ctx: &mut Context) -> Election {
         last_term_sent: None,
         last_commit_sent: None,
         quorum_fell_at: None,
-        is_settled: false,
+        settled_at: None,
         completed_at: now,
         paces: BTreeMap::new(),
         step: Step::Replication,
@@ -139,7 +139,7 @@ impl Leader {
             last_term_sent: _,
             last_commit_sent: _,
             quorum_fell_at: _,
-            is_settled: _,
+            settled_at: _,
             completed_at: _,
             paces: _,
             step,
@@ -469,8 +469,8 @@ impl Leader {
             }
             ctx.commit(committed);
             let is_committed = ctx.log.committed() > self.base || !rules.settle_by_commit;
-            if !self.is_settled && is_committed {
-                self.is_settled = true;
+            if self.settled_at.is_none() && is_committed {
+                self.settled_at = Some(ctx.mono());
                 ctx.settle_membership(ctx.id());
             }
         }

@@ -234,8 +234,8 @@ fn on_log_left(ctx: &mut Context, recorded: Position) -> Election {
 ///
 /// If a part of the recording is corrupt, the member truncates it and then enters the canvass.
 /// Otherwise a member of a cluster with several members enters the canvass at once. The only member
-/// of a cluster becomes leader, or halts if it may not lead alone. With a needed hole it waits in
-/// the canvass (R3).
+/// of a cluster becomes leader, or halts if it may not lead alone. It waits in the canvass with a
+/// needed hole (R3), and for the vote of a member that leaves.
 pub(crate) fn begin(ctx: &mut Context) -> Election {
     ctx.leadership.role = Role::Follower;
     if let Some(truncation) = loss::truncate_corrupt_part(ctx) {
@@ -244,10 +244,14 @@ pub(crate) fn begin(ctx: &mut Context) -> Election {
     // The next candidate term must be above all terms that this member knows.
     let floor = ctx.leadership.term.max(ctx.log.terms.last());
     ctx.votes.raise(floor);
-    if ctx.members.len() == 1 && !ctx.stands_back() {
+    ctx.choose_voters();
+    if ctx.members.len() == 1 && ctx.is_voter() && !ctx.stands_back() {
         // `next` returns `None` if the term id would overflow.
         let Some(term) = ctx.votes.candidate().next() else { return Election::Halted };
         let membership = ctx.membership_in(term);
+        if ctx.wanted.is_some() && !ctx.is_electable(&membership, |_| false) {
+            return canvass::enter(ctx);
+        }
         // No other member can vote, so this member's own vote must be enough in every membership
         // (set of voting members) that may be in force. `propose` fails if too many proposals are
         // stored already.
@@ -279,5 +283,5 @@ fn is_from_member(ctx: &Context, message: &PeerMessage) -> bool {
         PeerMessage::StopCatchup(m) => return m.follower_member_id == ctx.id(),
         PeerMessage::TerminationPosition(_) => return true,
     };
-    sender != ctx.id() && ctx.members.contains(sender)
+    ctx.members.is_peer(sender)
 }

@@ -101,6 +101,11 @@ impl Recorder {
         Self { votes: Votes::new(own_id, member_count, service_count), term, failures, failed_at }
     }
 
+    /// From now on, only the votes of these members count.
+    pub(crate) fn set_members(&mut self, members: &[MemberId]) {
+        self.votes.set_members(members);
+    }
+
     /// Switches a rule off, for tests.
     pub const fn switch_off(&mut self, rule: FingerprintRule) {
         self.votes.switched_off = Some(rule);

@@ -57,6 +57,11 @@ impl Votes {
         }
     }
 
+    pub(super) fn set_members(&mut self, members: &[MemberId]) {
+        self.member_count = members.len();
+        self.heard.retain(|&(id, _), _| id == self.own_id.0 || members.contains(&MemberId(id)));
+    }
+
     pub(super) fn add(&mut self, vote: StateVote, now: Nanos) {
         if !(0..self.service_count).contains(&vote.service_id) {
             return;

@@ -79,6 +79,14 @@ pub enum Extension<'a> {
     WitnessWaived,
     /// The wall clock of another member.
     Clock(ClockReport),
+    /// The members that the log wants. An election makes them the voters.
+    WantedMembers {
+        /// Their ids.
+        members: &'a [MemberId],
+        /// Whether a leader has found them
+        /// [in force](crate::Status::are_wanted_members_in_force).
+        is_in_force: bool,
+    },
 }
 
 impl Consensus {
@@ -117,12 +125,16 @@ impl Consensus {
             Extension::QueriesEnded => self.reads.cancel_tickets(),
             Extension::Failed(failed) => self.ctx.fingerprints.on_own_failure(failed),
             Extension::StateVote(vote) => {
-                if self.ctx.members.contains(MemberId(vote.member_id)) {
+                let member = MemberId(vote.member_id);
+                if member == self.ctx.id() || self.ctx.members.contains(member) {
                     self.ctx.fingerprints.on_vote(vote, now.mono);
                 }
             }
             Extension::WitnessWaived => self.ctx.fingerprints.waive_witness(),
             Extension::Clock(report) => self.on_clock_report(&report, now),
+            Extension::WantedMembers { members, is_in_force } => {
+                self.want_members(members, is_in_force);
+            }
         }
     }
 }

@@ -77,7 +77,7 @@ pub(crate) fn on_corruption(election: Election, ctx: &mut Context, position: Pos
         return election;
     }
     // The other members alone must be able to elect a leader.
-    if ctx.members.len() <= ctx.config.quorum() {
+    if ctx.members.others().count() < ctx.config.quorum() {
         ctx.halt(Halt::LogRotten { position, recorded: ctx.log.recorded });
         return Election::Halted;
     }

@@ -1,6 +1,7 @@
 //! What this member knows of each member: last reported log position, vote, and time of its last
 //! message.
 
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use wire::position::Position;
@@ -46,25 +47,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// The membership that the member proposes as a candidate, or with which it leads. `None` if it
-    /// does neither, or if it sends no memberships, like members of Aeron.
-    pub(crate) fn membership(&self) -> Option<&Membership> {
-        self.introduction.as_ref()?.membership.as_ref()
-    }
-}
-
-/// All members, in the order of the configuration.
-#[derive(Clone, Debug)]
-pub(crate) struct Members {
-    own: MemberId,
-    members: Vec<Member>,
-    /// Room for [`Self::quorum_position`], which a leader calls for each batch of messages.
-    positions: Vec<Position>,
-}
-
-impl Members {
-    pub(crate) fn new(own: MemberId, ids: &[MemberId]) -> Self {
-        let member = |&id| Member {
+    const fn new(id: MemberId) -> Self {
+        Self {
             id,
             reported_log: None,
             vote: None,
@@ -76,8 +60,74 @@ impl Members {
             introduction: None,
             catchup: None,
             terminated: false,
-        };
-        Self { own, members: ids.iter().map(member).collect(), positions: Vec::new() }
+        }
+    }
+
+    /// The membership that the member proposes as a candidate, or with which it leads. `None` if it
+    /// does neither, or if it sends no memberships, like members of Aeron.
+    pub(crate) fn membership(&self) -> Option<&Membership> {
+        self.introduction.as_ref()?.membership.as_ref()
+    }
+}
+
+/// The voters, in the order of the configuration, and the guests (see [`super::change`]). Methods
+/// that count or list members leave the guests out, unless they say otherwise.
+#[derive(Clone, Debug)]
+pub(crate) struct Members {
+    own: MemberId,
+    members: Vec<Member>,
+    guests: Vec<Member>,
+    /// False once the log wants a list. The members then differ in their voters on purpose.
+    is_static: bool,
+    /// Room for [`Self::quorum_position`], which a leader calls for each batch of messages.
+    positions: Vec<Position>,
+}
+
+impl Members {
+    pub(crate) fn new(own: MemberId, ids: &[MemberId]) -> Self {
+        let members = ids.iter().copied().map(Member::new).collect();
+        Self { own, members, guests: Vec::new(), is_static: true, positions: Vec::new() }
+    }
+
+    /// Sets the voters and the guests, and keeps their reports. `guests` may repeat ids, also those
+    /// of voters. Returns whether anything has changed.
+    pub(crate) fn arrange(&mut self, voters: &[MemberId], guests: &[MemberId]) -> bool {
+        self.is_static = false;
+        let is_same = self.members.iter().map(|member| &member.id).eq(voters)
+            && self.guests.iter().all(|guest| guests.contains(&guest.id))
+            && guests.iter().all(|&id| self.get(id).is_some());
+        if is_same {
+            return false;
+        }
+        let mut known: BTreeMap<_, _> =
+            self.members.drain(..).chain(self.guests.drain(..)).map(|it| (it.id, it)).collect();
+        let mut take = |&id| known.remove(&id).unwrap_or_else(|| Member::new(id));
+        self.members.extend(voters.iter().map(&mut take));
+        let guests: BTreeSet<_> = guests.iter().filter(|id| !voters.contains(id)).collect();
+        self.guests.extend(guests.into_iter().map(take));
+        true
+    }
+
+    pub(crate) fn guests(&self) -> impl Iterator<Item = &Member> {
+        self.guests.iter()
+    }
+
+    pub(crate) fn with_guests(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().chain(&self.guests)
+    }
+
+    fn with_guests_mut(&mut self) -> impl Iterator<Item = &mut Member> {
+        self.members.iter_mut().chain(&mut self.guests)
+    }
+
+    /// All voters and guests but this one.
+    pub(crate) fn receivers(&self) -> impl Iterator<Item = MemberId> + use<'_> {
+        self.with_guests().map(|member| member.id).filter(|&id| id != self.own)
+    }
+
+    /// Whether `id` is that of another voter or guest.
+    pub(crate) fn is_peer(&self, id: MemberId) -> bool {
+        id != self.own && self.get(id).is_some()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -88,12 +138,14 @@ impl Members {
         self.members.iter()
     }
 
+    /// A voter or a guest.
     pub(crate) fn get_mut(&mut self, id: MemberId) -> Option<&mut Member> {
-        self.members.iter_mut().find(|member| member.id == id)
+        self.with_guests_mut().find(|member| member.id == id)
     }
 
+    /// A voter or a guest.
     pub(crate) fn get(&self, id: MemberId) -> Option<&Member> {
-        self.members.iter().find(|member| member.id == id)
+        self.with_guests().find(|member| member.id == id)
     }
 
     pub(crate) fn contains(&self, id: MemberId) -> bool {
@@ -107,7 +159,7 @@ impl Members {
 
     /// Forgets the reports of all members. Called when a canvass begins.
     pub(crate) fn forget_reports(&mut self) {
-        for member in &mut self.members {
+        for member in self.with_guests_mut() {
             member.reported_log = None;
             member.vote = None;
             member.introduction = None;
@@ -117,7 +169,7 @@ impl Members {
     /// Resets the reports that count for a leader. Each member counts as active at first, so that
     /// it has time to report.
     pub(crate) fn begin_leadership(&mut self, now: Nanos) {
-        for member in &mut self.members {
+        for member in self.with_guests_mut() {
             member.acknowledged = None;
             member.ready_position = None;
             member.last_report_at = Some(now);
@@ -129,7 +181,7 @@ impl Members {
     }
 
     pub(crate) fn forget_votes(&mut self) {
-        for member in &mut self.members {
+        for member in self.with_guests_mut() {
             member.vote = None;
         }
     }
@@ -207,7 +259,7 @@ impl Members {
     pub(crate) fn has_other_member_list(&self, id: MemberId) -> bool {
         let introduction = self.get(id).and_then(|member| member.introduction.as_ref());
         let listed = introduction.map(|introduction| &introduction.members);
-        listed.is_some_and(|listed| {
+        listed.filter(|_| self.is_static).is_some_and(|listed| {
             // `Introduction::SILENT` stands for a missing introduction. Its member list is empty.
             let is_same = listed.len() == self.len() && listed.iter().all(|&id| self.contains(id));
             !listed.is_empty() && !is_same

@@ -7,10 +7,10 @@
 //! their incarnations. The membership changes when a disk is replaced, and when a member joins or
 //! leaves. These rules make such changes safe:
 //!
-//! - **Proposal.** A candidate proposes the members of its own configuration, with the incarnations
-//!   that it knows. It needs the votes of a majority of this membership, and of every other
-//!   membership that may be in force: the settled one, and those proposed since
-//!   ([`KnownMemberships::constraints`]).
+//! - **Proposal.** A candidate proposes the members of its own configuration, or those that
+//!   [`change`] chooses, with the incarnations that it knows. It needs the votes of a majority of
+//!   this membership, and of every other membership that may be in force: the settled one, and
+//!   those proposed since ([`KnownMemberships::constraints`]).
 //! - **Storage.** The candidate and each voter first store the proposed membership. They also store
 //!   every other membership that, to their knowledge, may be in force. Two successive elections
 //!   both need a majority of the settled membership, so they share a voter. From this voter the
@@ -33,6 +33,7 @@
 //! membership. If the members that still have their directories are too few for that majority, they
 //! may still decide: see [`Membership::allows`].
 
+pub(crate) mod change;
 pub(crate) mod identity;
 pub(crate) mod member;
 pub(crate) mod new_disk;

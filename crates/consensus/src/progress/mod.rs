@@ -152,6 +152,11 @@ impl Progress {
         }
     }
 
+    /// Forgets the reports of members that have left.
+    pub(crate) fn retain_members(&mut self, is_kept: impl Fn(MemberId) -> bool) {
+        self.received.retain(|&id, _| is_kept(id));
+    }
+
     pub(crate) fn follows(&self, rule: ProgressRule) -> bool {
         !self.switched_off.contains(&rule)
     }

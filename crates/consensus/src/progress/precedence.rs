@@ -60,8 +60,8 @@ impl Context {
         let has_to_replay = (self.history.is_node_start || has_backlog)
             && self.reports().any(|it| has_flag(it, HAS_SERVED) && it.service_position > position);
         // The others may still hear this member, and must not wait for it to win.
-        let is_deaf =
-            self.reports().next().is_none() && progress.received.len() >= self.config.quorum();
+        let once_heard = self.members.others().filter(|id| progress.received.contains_key(id));
+        let is_deaf = self.reports().next().is_none() && once_heard.count() >= self.config.quorum();
         // The log has reached others, so the fault is probably in the link of this member.
         let is_left_out = progress.stall.0 == StallCause::Reception
             && progress.measures.last_left_out.is_some_and(|at| self.mono() < at + RECOVERY_TIME);
@@ -73,6 +73,7 @@ impl Context {
             // All followers lack the log if the fault is in the link of the leader.
             (StallCause::None | StallCause::Reception, last) => match last {
                 _ if has_to_replay || !self.keeps_up() => Rank::Behind,
+                _ if !self.is_wanted(self.id()) => Rank::Behind,
                 Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
                 _ if self.clocks.is_wrong() || progress.exclusion.transfers > 0 => Rank::Recovered,
                 _ if is_deaf || is_left_out => Rank::Recovered,

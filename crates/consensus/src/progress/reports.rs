@@ -52,7 +52,7 @@ impl Consensus {
     pub fn on_progress_report(&mut self, report: &ProgressReport, now: Now) {
         let (ctx, from) = (&mut self.ctx, MemberId(report.member_id));
         ctx.now = now;
-        if from == ctx.id() || !ctx.members.contains(from) {
+        if !ctx.members.is_peer(from) {
             ctx.counters.refused += 1;
             return;
         }
@@ -95,23 +95,27 @@ impl Consensus {
     ) -> usize {
         let is_due = core::mem::take(&mut self.ctx.progress.is_report_due);
         let ctx = &self.ctx;
-        let Some((report, _)) = ctx.progress.sent.filter(|_| is_due) else { return 0 };
-        for to in ctx.members.others() {
-            let is_able = ctx.report_of(to).is_some_and(|it| has_flag(it, ABLE));
+        let Some((report, _)) = ctx.progress.sent.filter(|_| is_due && !ctx.is_retired()) else {
+            return 0;
+        };
+        for to in ctx.members.receivers() {
+            let counted = ctx.report_of(to).filter(|_| ctx.members.contains(to));
+            let is_able = counted.is_some_and(|it| has_flag(it, ABLE));
             send(
                 to,
                 ProgressReport { able_count: report.able_count - i32::from(is_able), ..report },
             );
         }
-        ctx.members.len() - 1
+        ctx.members.receivers().count()
     }
 }
 
 impl Status<'_> {
-    /// What this member knows of the progress of each other member.
+    /// What this member knows of the progress of each other member, also of one that joins or
+    /// leaves.
     pub fn peers_progress(self) -> impl Iterator<Item = PeerProgress> {
         let ctx = &self.0.ctx;
-        ctx.peers().map(|member| {
+        ctx.members.with_guests().filter(|member| member.id != ctx.id()).map(|member| {
             let report = ctx.report_of(member.id);
             let leader = report.map(|report| MemberId(report.leader_member_id));
             PeerProgress {
@@ -180,7 +184,7 @@ impl Context {
         count.is_some_and(|count| count >= self.config.quorum())
     }
 
-    fn condition_of(&self, member: &Member) -> MemberCondition {
+    pub(crate) fn condition_of(&self, member: &Member) -> MemberCondition {
         let Some(report) = self.report_of(member.id) else {
             let has_acknowledged = member.acknowledged_at.is_some_and(|at| self.is_recent(at));
             let leads = self.leadership.role == Role::Leader;
@@ -203,7 +207,7 @@ impl Context {
         condition(report.stall, has_flag(report, IN_SERVICE), has_flag(report, INCOMPLETE))
     }
 
-    pub(super) fn own_condition(&self, election: &Election) -> MemberCondition {
+    pub(crate) fn own_condition(&self, election: &Election) -> MemberCondition {
         let is_incomplete = self.progress.observation.is_incomplete;
         condition(
             self.progress.stall.0,

@@ -65,6 +65,8 @@ impl Consensus {
     fn is_needed_for_quorum(&self) -> bool {
         let (ctx, survey) = (&self.ctx, &self.transfers.survey);
         !self.leads()
+            && ctx.is_voter()
+            && !ctx.is_retired()
             && ctx.control.termination.is_none()
             && survey.may_others_form_quorum(ctx)
             && survey.caught_up_count(ctx) < ctx.config.quorum()

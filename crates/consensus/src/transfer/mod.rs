@@ -11,6 +11,7 @@
 mod clients;
 mod closing;
 mod error;
+mod members;
 pub(crate) mod succession;
 mod survey;
 
@@ -76,6 +77,8 @@ pub(crate) struct Transfers {
     service_position: Position,
     /// When another member last sent a readiness query.
     queried_at: Option<Nanos>,
+    /// When the last attempt to change the members has failed.
+    change_ended_at: Option<Nanos>,
     outbox: Vec<(MemberId, MemberTransfer)>,
 }
 
@@ -89,6 +92,8 @@ struct Attempt {
     deadline: Nanos,
     step: Step,
     step_began: Nanos,
+    /// Whether the purpose is a change of [`members`]. No operator waits for such an attempt.
+    changes_members: bool,
 }
 
 /// A step of a transfer. In each step after `Search`, the `MemberId` is the chosen successor.
@@ -155,6 +160,9 @@ impl Transfers {
         if ctx.control.state == ModuleState::Snapshot || ctx.control.request.is_some() {
             return if is_late { Err(TransferError::SnapshotUnderWay) } else { Ok(None) };
         }
+        if attempt.changes_members {
+            return self.find_changing_successor(ctx, attempt);
+        }
         if !candidates().any(|id| self.survey.may_become_ready(ctx, id)) {
             return Err(TransferError::NoAnswer);
         }
@@ -177,20 +185,21 @@ impl Transfers {
     }
 
     /// Whether the whole log is committed, and applied by this leader and by `successor`.
-    fn is_drained(&self, ctx: &Context, successor: MemberId, waited: Nanos) -> bool {
-        let end = ctx.log.published;
-        let has_log = |id| self.survey.has_applied(id, end);
+    fn is_drained(&self, ctx: &Context, attempt: &Attempt, successor: MemberId) -> bool {
+        let (end, waited) = (ctx.log.published, ctx.mono() - attempt.step_began);
+        let has_log = |id| id == ctx.id() || self.survey.has_applied(id, end);
         let is_awaited = |id| !has_log(id) && self.survey.is_ready(ctx, id);
         ctx.log.committed() >= end
             && self.applied_position(ctx) >= end
             && has_log(successor)
+            && (!attempt.changes_members || ctx.joiners().all(has_log))
             && ctx.fingerprints.allows(Intent::HandOver, end, ctx.mono())
             && (waited >= OTHER_FOLLOWERS_TIMEOUT || !ctx.members.others().any(is_awaited))
     }
 
     /// Returns the next step of the transfer, or the present step if the leader has to wait.
     fn next_step(&mut self, ctx: &Context, attempt: &Attempt) -> Result<Step, TransferError> {
-        check_state(ctx)?;
+        check_state(ctx, attempt)?;
         let waited = ctx.mono() - attempt.step_began;
         // An operator's request, such as a snapshot, goes first.
         let is_busy = ctx.control.state != ModuleState::Active || ctx.control.request.is_some();
@@ -207,7 +216,7 @@ impl Transfers {
             Step::Pause(to) if waited >= PAUSE_TIMEOUT => Step::Drain(to),
             // Only tests hand over without draining the log.
             Step::Drain(to) if !ctx.config.rules.drain_before_hand_over => Step::Election(to),
-            Step::Drain(to) if self.is_drained(ctx, to, waited) => Step::Election(to),
+            Step::Drain(to) if self.is_drained(ctx, attempt, to) => Step::Election(to),
             Step::Drain(_) if waited >= DRAIN_TIMEOUT => return Err(TransferError::NotDrained),
             step => step,
         })
@@ -225,14 +234,14 @@ impl Transfers {
             self.survey.query_recent_commit(ctx, term)
         };
         if let Some(query) = query {
-            ctx.members.others().for_each(|to| self.send(to, query));
+            ctx.members.receivers().for_each(|to| self.send(to, query));
         }
     }
 }
 
 /// Fails if the state of the cluster allows no transfer, and waiting would not change that.
-fn check_state(ctx: &Context) -> Result<(), TransferError> {
-    if ctx.members.len() == 1 {
+fn check_state(ctx: &Context, attempt: &Attempt) -> Result<(), TransferError> {
+    if ctx.members.len() == 1 && !attempt.changes_members {
         Err(TransferError::OnlyMember)
     } else if ctx.config.appointed_leader.is_some() {
         Err(TransferError::AppointedLeader)
@@ -255,7 +264,8 @@ impl Consensus {
     #[doc(hidden)]
     pub fn transfer_leadership(&mut self, to: Option<MemberId>, now: Now) {
         self.ctx.now = now;
-        if self.transfers.attempt.is_some() {
+        if let Some(attempt) = &self.transfers.attempt {
+            self.transfers.result = attempt.changes_members.then_some(Err(TransferError::Behind));
             return;
         }
         self.transfers.result = match to {
@@ -282,8 +292,7 @@ impl Consensus {
     #[doc(hidden)]
     pub fn on_transfer_message(&mut self, message: &MemberTransfer, now: Now) {
         self.ctx.now = now;
-        let is_other =
-            |id| MemberId(id) != self.ctx.id() && self.ctx.members.contains(MemberId(id));
+        let is_other = |id| self.ctx.members.is_peer(MemberId(id));
         match *message {
             _ if self.ctx.halt.is_some() => {}
             MemberTransfer::ReadinessQuery(query) if is_other(query.member_id) => {
@@ -335,12 +344,16 @@ impl Consensus {
     fn begin_attempt(&mut self, requested: Option<MemberId>, deadline: Nanos) {
         let (term, step_began) = (self.ctx.leadership.term, self.ctx.mono());
         self.transfers.survey = Survey::new(step_began);
+        let (step, changes_members) = (Step::Search, false);
         self.transfers.attempt =
-            Some(Attempt { term, requested, deadline, step: Step::Search, step_began });
+            Some(Attempt { term, requested, deadline, step, step_began, changes_members });
     }
 
     /// Advances the transfer and the preparation for a shutdown, if they are under way.
     pub(crate) fn advance_transfer(&mut self) {
+        if self.ctx.wanted.is_some() {
+            self.begin_change_if_due();
+        }
         if !self.transfers.is_active() {
             return;
         }
@@ -348,7 +361,12 @@ impl Consensus {
             && let Some(result) = self.advance_attempt(attempt)
         {
             self.transfers.clients.resume();
-            (self.transfers.attempt, self.transfers.result) = (None, Some(result));
+            self.transfers.attempt = None;
+            if attempt.changes_members {
+                self.end_change();
+            } else {
+                self.transfers.result = Some(result);
+            }
         }
         self.advance_closing();
         if self.transfers.is_active() && self.ctx.halt.is_none() {
@@ -395,13 +413,13 @@ impl Consensus {
             leader_member_id: ctx.id().0,
             successor_member_id: successor.0,
         };
-        ctx.members.others().for_each(|to| transfers.send(to, message));
-        transfers.count += 1;
+        ctx.members.receivers().for_each(|to| transfers.send(to, message));
+        transfers.count += u64::from(successor != ctx.id());
         transfers.tried.extend(transfers.closing.map(|_| successor));
         transfers.last_hand_over = Some((term, ctx.mono()));
         transfers.survey = Survey::new(ctx.mono());
         transfers.clients.forget();
-        ctx.expect_successor(successor, term);
+        ctx.expect_successor(successor, term, successor == ctx.id());
         self.election = election::restart(ctx);
     }
 
@@ -415,7 +433,9 @@ impl Consensus {
         if !is_current || !ctx.members.contains(successor) || !ctx.is_plausible(term) {
             return;
         }
-        ctx.expect_successor(successor, term);
+        // Only the leader knows whether a new member has caught up. A member can always leave.
+        let changes_members = ctx.joiners().next().is_none();
+        ctx.expect_successor(successor, term, changes_members);
         let is_own_leader = ctx.leadership.leader == Some(MemberId(message.leader_member_id));
         if is_own_leader && matches!(self.election, Election::Follower(_)) {
             self.election = election::restart(ctx);
@@ -427,6 +447,9 @@ impl Consensus {
     /// appending the first entry of its term, and accepts requests only from then on.
     fn election_result(&self, attempt: &Attempt) -> Option<Result<MemberId, TransferError>> {
         let base = self.ctx.log.terms.base_of(self.ctx.leadership.term);
+        if attempt.changes_members && self.ctx.is_retired() {
+            return Some(Ok(self.ctx.id()));
+        }
         let is_election_complete = self.election.state() == ElectionState::Closed
             && base.is_some_and(|base| self.ctx.log.committed() > base);
         let Some(leader) = self.ctx.leadership.leader.filter(|_| is_election_complete) else {

@@ -17,14 +17,22 @@ pub(crate) struct Succession {
     term: LeadershipTermId,
     /// From this time on the ordinary waits apply, because the successor may have failed.
     expires_at: Nanos,
+    /// Whether the successor proposes the wanted members. Only the successor itself knows that.
+    pub(crate) changes_members: bool,
 }
 
 impl Context {
     /// Prefers `successor` as the next candidate, for two election timeouts.
-    pub(crate) fn expect_successor(&mut self, successor: MemberId, term: LeadershipTermId) {
+    pub(crate) fn expect_successor(
+        &mut self,
+        successor: MemberId,
+        term: LeadershipTermId,
+        changes_members: bool,
+    ) {
         let timeout = self.wait(Wait::UnanimousVotes);
         let expires_at = self.mono() + timeout + timeout;
-        self.leadership.succession = Some(Succession { successor, term, expires_at });
+        self.leadership.succession =
+            Some(Succession { successor, term, expires_at, changes_members });
     }
 
     /// The member that should become candidate first. `None` if no leader has named a successor

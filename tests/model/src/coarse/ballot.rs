@@ -34,6 +34,9 @@ impl World {
         }
         if self.election_state(&state, candidate) == ElectionState::CandidateBallot {
             self.ballot(out, &state, candidate, 0);
+        } else if self.member(&state, candidate).leads {
+            // Its own vote was enough.
+            self.stabilise_all(out, &state);
         }
         out.rewind(mark);
     }

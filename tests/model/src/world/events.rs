@@ -30,6 +30,10 @@ pub enum EventKey {
     KeepLog,
     /// The member restarts with the member list of a larger cluster.
     Grow,
+    /// The member learns the next list that the log wants.
+    LearnList,
+    /// The member is to propose the wanted members in its next election.
+    ProposeList,
     /// The archive finds that the log recording is corrupt from this log index on.
     Corrupt(u8),
     /// A snapshot at the commit position becomes durable.
@@ -89,6 +93,8 @@ impl World {
             EventKey::ReplaceDisk => Event::ReplaceDisk,
             EventKey::KeepLog => Event::KeepLog,
             EventKey::Grow => Event::Grow,
+            EventKey::LearnList => Event::LearnList,
+            EventKey::ProposeList => Event::ProposeList,
             EventKey::Corrupt(from) => Event::Corrupt(usize::from(from)),
             EventKey::Snapshot => Event::Snapshot,
             EventKey::Storage(event) => Event::Storage(event),

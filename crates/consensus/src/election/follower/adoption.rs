@@ -24,6 +24,7 @@ use crate::interface::message::NewLeadershipTerm;
 pub(crate) fn adopt(ctx: &mut Context, message: &NewLeadershipTerm) -> Election {
     let (leader, term, now) = (message.leader_member_id, message.leadership_term_id, ctx.mono());
     ctx.leadership.follow(leader, term);
+    ctx.follow_voters();
     ctx.history.is_extended_canvass = false;
     ctx.raise_candidate(term);
     ctx.leadership.on_commit_position(message.commit_position.unwrap_or(Position(0)));

@@ -151,7 +151,7 @@ impl Consensus {
     pub(crate) fn on_clock_report(&mut self, report: &ClockReport, now: Now) {
         let (ctx, from) = (&mut self.ctx, MemberId(report.member_id));
         if from == ctx.id() || !ctx.members.contains(from) {
-            ctx.counters.refused += 1;
+            ctx.counters.refused += u64::from(!ctx.members.is_peer(from));
             return;
         }
         ctx.now = now;
