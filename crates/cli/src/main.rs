@@ -34,6 +34,8 @@ enum Command {
     New(develop::new::Arguments),
     /// Make, renew and revoke the keys with which a cluster encrypts.
     Keys(control::keys::Arguments),
+    /// List, add and remove the members of a running cluster.
+    Member(control::member::Arguments),
     /// Show the rules of a typed service on all members, or switch to later ones.
     Rules(control::rules::Arguments),
     /// Show the limits of keys and reports of a typed service, or change one.
@@ -138,6 +140,7 @@ fn main() -> ExitCode {
         Command::Demo(arguments) => showcase::demo::run(&arguments),
         Command::New(arguments) => develop::new::run(&arguments),
         Command::Keys(arguments) => control::keys::run(&arguments),
+        Command::Member(arguments) => control::member::run(&arguments),
         Command::Rules(arguments) => control::rules::run(&arguments),
         Command::Limits(arguments) => control::limits::run(&arguments),
         Command::Skip(arguments) => control::skip::run(&arguments),

@@ -25,7 +25,7 @@ use wire::uri::{ChannelUri, key};
 
 use crate::config::Config;
 use crate::credentials::Credentials;
-use crate::endpoints::AnnouncedEndpoints;
+use crate::endpoints::{AnnouncedEndpoints, MemberEndpoint};
 use crate::error::SessionError;
 use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::Ingress;
@@ -125,6 +125,11 @@ enum ResponseSubscription {
 struct Router {
     members: Vec<Member>,
     announced: AnnouncedEndpoints,
+    /// Whether the client has listed all members, and so also asks those that are added. `None`
+    /// until the cluster has announced its members.
+    asks_all: Option<bool>,
+    /// Announced members that have no session yet.
+    added: Vec<MemberEndpoint>,
     /// When a member last sent something, or else when the client began to connect.
     heard_at: Nanos,
     /// When the first member responded.
@@ -145,7 +150,8 @@ struct Router {
 impl QueryClient {
     /// Begins to connect to all members in `config.ingress_endpoints`. To read from certain members
     /// only, list only those. The client follows a member to a new machine if another listed member
-    /// announces it. Queries can be submitted at once.
+    /// announces it. If it lists all members, it also asks those that are added later. Queries can
+    /// be submitted at once.
     ///
     /// # Errors
     /// A channel or the list of endpoints is invalid.
@@ -174,6 +180,8 @@ impl QueryClient {
         let router = Router {
             members: members.collect(),
             announced: AnnouncedEndpoints::default(),
+            asks_all: None,
+            added: Vec::new(),
             heard_at: now.mono,
             first_heard_at: None,
             service_id: options.service_id,
@@ -310,6 +318,11 @@ impl QueryClient {
             }
             router.check_queries(options, now.mono, &mut on_result);
         }
+        while let Some(added) = router.added.pop() {
+            let session_id = options.client_id.wrapping_add(router.members.len() as i64);
+            let route = ingress.route(transport.handle(), Some(&added));
+            router.members.push(Member::new(session_id, route, now.mono));
+        }
         work = work.and(Work::done(router.send(options, now.mono)));
         Ok(if router.queries.is_empty() { work } else { work.due(router.next_check) })
     }
@@ -374,6 +387,18 @@ impl Router {
     fn follow_members(&mut self, now: Nanos) {
         let announced = self.announced.members();
         self.members.iter_mut().for_each(|member| member.follow(&announced, now));
+        if announced.is_empty() {
+            return;
+        }
+        // A list with the same length may have other names. If a listed member has left, the list
+        // is older than the cluster's.
+        let has_left = self.members.iter().any(|it| it.location.is_absent_from(&announced));
+        let has_endpoints = self.members.iter().all(|it| it.id() >= 0);
+        let is_complete = self.members.len() >= announced.len() || has_left;
+        if *self.asks_all.get_or_insert(is_complete && has_endpoints) {
+            let is_new = |new: &&MemberEndpoint| !self.members.iter().any(|it| it.location.is(new));
+            self.added = announced.iter().filter(is_new).cloned().collect();
+        }
     }
 
     /// Stores the role that a member has reported. If it is the leader, marks all other members as

@@ -42,6 +42,8 @@ pub mod ingress;
 pub mod introduction;
 pub mod log;
 pub mod mark;
+#[doc(hidden)]
+pub mod member_list;
 pub mod node_state;
 #[doc(hidden)]
 pub mod operator;

@@ -4,6 +4,7 @@
 pub(crate) mod cluster_commands;
 pub(crate) mod keys;
 pub(crate) mod limits;
+pub(crate) mod member;
 pub(crate) mod remote;
 pub(crate) mod rules;
 pub(crate) mod skip;
@@ -12,6 +13,7 @@ pub(crate) mod timers;
 use coracle::cluster::control::{self, Request};
 use coracle::cluster::rules::SwitchError;
 use coracle::cluster_control::ClusterControl;
+use coracle::connection::remote::RemoteCluster;
 use coracle::os;
 use coracle::runtime::Nanos;
 use coracle::wire::cluster::operator::Outcome;
@@ -85,11 +87,45 @@ fn execute(
     request: Request,
     timeout: Nanos,
 ) -> Result<Answer, Failure> {
-    if let Some(mut cluster) = remote.connect(&member.path)? {
-        let (command, argument) = request.command();
-        let it = cluster.execute(command, Some(argument), timeout)?;
-        return Ok(Answer { outcome: it.outcome, text: it.text, leader: it.leader_member_id });
+    Place::open(member, remote)?.execute(request, timeout)
+}
+
+/// Where requests go.
+enum Place<'a> {
+    Remote(Box<RemoteCluster>),
+    ThisHost(&'a MemberSelector),
+}
+
+impl<'a> Place<'a> {
+    fn open(member: &'a MemberSelector, remote: &RemoteFlags) -> Result<Self, Failure> {
+        Ok(remote.connect(&member.path)?.map(Box::new).map_or(Self::ThisHost(member), Self::Remote))
     }
+
+    fn execute(&mut self, request: Request, timeout: Nanos) -> Result<Answer, Failure> {
+        match self {
+            Self::ThisHost(member) => execute_here(member, request, timeout),
+            Self::Remote(cluster) => {
+                let (command, argument) = request.command();
+                let it = cluster.execute(command, Some(argument), timeout)?;
+                Ok(Answer { outcome: it.outcome, text: it.text, leader: it.leader_member_id })
+            }
+        }
+    }
+
+    fn wait(&mut self, span: Nanos) -> Result<(), Failure> {
+        match self {
+            Self::ThisHost(_) => os::thread::sleep(span),
+            Self::Remote(cluster) => cluster.wait(span)?,
+        }
+        Ok(())
+    }
+}
+
+fn execute_here(
+    member: &MemberSelector,
+    request: Request,
+    timeout: Nanos,
+) -> Result<Answer, Failure> {
     let (member, start_ms) = (member.find()?, os::clock::now().epoch_millis());
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
     let errors = || describe::errors_since(&member, start_ms).unwrap_or_default();

@@ -37,6 +37,15 @@ impl Location {
         news.inspect(|it| self.moved_to = Some(it.endpoint.clone())).is_some()
     }
 
+    /// Whether the cluster has announced its members, and this one is not among them.
+    pub(super) fn is_absent_from(&self, announced: &[MemberEndpoint]) -> bool {
+        !self.listed.is_empty() && !announced.is_empty() && !announced.iter().any(|it| self.is(it))
+    }
+
+    pub(super) fn is(&self, member: &MemberEndpoint) -> bool {
+        member.member_id == self.known_as.member_id || member.endpoint == self.known_as.endpoint
+    }
+
     /// The endpoint to try after `failed`. The listed one stays in turn, because an announcement
     /// may be outdated, or have a name that this host cannot resolve.
     pub(super) fn after(&self, failed: &str) -> &str {

@@ -49,7 +49,9 @@ pub(super) struct ConnectContext<'a> {
 pub(super) struct Member {
     session_id: i64,
     route: Route,
-    location: Location,
+    pub(super) location: Location,
+    /// Whether it was removed from the cluster. It may run on, but cannot answer.
+    has_left: bool,
     state: State,
     /// Whether the member leads, according to its last message.
     pub(super) is_leader: bool,
@@ -93,6 +95,7 @@ impl Member {
         Self {
             session_id,
             location: Location::new(listed),
+            has_left: false,
             route,
             state,
             is_leader: false,
@@ -124,7 +127,7 @@ impl Member {
     }
 
     pub(super) fn has_failed_recently(&self, now: Nanos) -> bool {
-        self.last_failure.is_some() && now < self.backoff.0
+        self.has_left || self.last_failure.is_some() && now < self.backoff.0
     }
 
     /// Whether it has never responded.
@@ -163,6 +166,7 @@ impl Member {
     /// If the member is announced at a new endpoint, goes there unless the present one confirms the
     /// session soon.
     pub(super) fn follow(&mut self, announced: &[MemberEndpoint], now: Nanos) {
+        self.has_left = self.location.is_absent_from(announced);
         if self.location.follow(announced) {
             self.state = State::Connecting {
                 next_request_at: now,

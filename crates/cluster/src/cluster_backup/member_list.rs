@@ -82,13 +82,15 @@ impl MemberList {
     ///
     /// A backup that was configured with all members also asks the other endpoints in the stored
     /// list, so that it finds a machine that has replaced a member. A backup with fewer configured
-    /// endpoints than the list has members asks the configured ones, and the leader that they name.
+    /// endpoints than the list has members asks the configured ones, and the leader that they name,
+    /// unless none of them is in the list any more.
     pub(super) fn endpoints<'a>(
         &'a self,
         configured: impl Iterator<Item = &'a str>,
     ) -> Vec<&'a str> {
         let mut endpoints: Vec<&str> = configured.collect();
-        if endpoints.len() >= self.members.len() {
+        let is_listed = self.members.iter().any(|it| endpoints.contains(&it.consensus.as_str()));
+        if endpoints.len() >= self.members.len() || !is_listed {
             for member in &self.members {
                 if !endpoints.contains(&member.consensus.as_str()) {
                     endpoints.push(&member.consensus);

@@ -14,6 +14,7 @@ pub(crate) mod files;
 pub mod fingerprints;
 pub mod identity;
 mod interface;
+pub(crate) mod members;
 pub(crate) mod operators;
 pub(crate) mod progress;
 pub(crate) mod queries;
@@ -45,6 +46,7 @@ pub(crate) struct Start<'a> {
     pub(crate) identity: IdentityStore,
     pub(crate) join: snapshot_join::Progress,
     pub(crate) repair: repair::Repair,
+    pub(crate) lists: members::MemberLists,
     pub(crate) replacements: replacement::ReplacementExchange,
     pub(crate) now: Now,
 }
@@ -61,6 +63,7 @@ features! { |member, start|
     state_hash: state_hash::StateHashes => default();
     fingerprints: fingerprints::Fingerprints => default();
     rules: rules::Rules => new(start.ports);
+    members: members::MemberLists => start(member, start.lists, start.now);
     replacement: replacement::ReplacementExchange => from(start.replacements);
     snapshot_join: snapshot_join::Join => new(member, start.ports, start.join, &start.archive);
     progress: progress::ProgressWatch => default();

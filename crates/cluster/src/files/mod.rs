@@ -6,6 +6,7 @@ pub(crate) mod join_journal;
 pub mod loss;
 pub(crate) mod machines;
 pub mod mark_file;
+pub(crate) mod member_list;
 pub mod membership;
 pub mod node_state;
 pub mod persist;

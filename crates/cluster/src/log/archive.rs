@@ -398,6 +398,11 @@ impl LogArchive {
         Some((image, &mut self.follower))
     }
 
+    /// Returns the last entry with a list of members that was read, once.
+    pub(crate) const fn take_member_list(&mut self) -> Option<Vec<u8>> {
+        self.follower.member_list.take()
+    }
+
     /// The image of the leader's log, also while the module reads a replay instead.
     pub(crate) fn leader_image(&mut self) -> Option<&Image> {
         let Some(Source::Leader(log)) = &mut self.source else { return None };

@@ -9,6 +9,8 @@ use runtime::Now;
 use wire::bytes::{DecodeError, SemanticVersion};
 use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::log::Log;
+use wire::cluster::member_list::MemberListEntry;
+use wire::message::Message as _;
 use wire::position::Position;
 
 use run::MessageRun;
@@ -123,6 +125,8 @@ pub struct LogFollower {
     assembler: ImageAssembler,
     /// The image that was read last, and the position up to which it was read.
     last_read: Option<(client::CorrelationId, Position)>,
+    /// The last entry with a list of members, until it is taken.
+    pub(crate) member_list: Option<Vec<u8>>,
 }
 
 impl LogFollower {
@@ -130,7 +134,7 @@ impl LogFollower {
     /// another major version is refused.
     #[must_use]
     pub const fn new(app_version: SemanticVersion) -> Self {
-        Self { app_version, assembler: ImageAssembler::new(), last_read: None }
+        Self { app_version, assembler: ImageAssembler::new(), last_read: None, member_list: None }
     }
 
     /// Reads at most `fragment_limit` fragments, up to the consumer's limit. Returns their number.
@@ -195,7 +199,12 @@ impl LogFollower {
             let position = message.position();
             match decode(message.payload(), app_version) {
                 Ok(Some(event)) => consumer.take(Input::Log { position, event }),
-                Ok(None) => consumer.take(Input::Consumed(position)),
+                Ok(None) => {
+                    if MemberListEntry::decode(message.payload()).is_ok() {
+                        self.member_list = Some(message.payload().to_vec());
+                    }
+                    consumer.take(Input::Consumed(position));
+                }
                 Err(error) => {
                     result = Err(error.with_position(position));
                     return Action::Abort;

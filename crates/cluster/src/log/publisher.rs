@@ -4,7 +4,6 @@
 use client::{ExclusivePublication, OfferError};
 use consensus::{LogAction, Outcome, SessionHeader};
 use wire::bytes::{EncodeError, SemanticVersion};
-use wire::cluster::clock::RunningTime;
 use wire::cluster::fingerprint::FingerprintMessage;
 use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader, payload_length_max};
 use wire::cluster::log::{
@@ -13,7 +12,7 @@ use wire::cluster::log::{
 };
 use wire::cluster::{CloseReason, TimeUnit};
 use wire::frame::DATA_HEADER_LENGTH;
-use wire::message::Message as _;
+use wire::message::Message;
 use wire::position::{Position, align_frame};
 
 /// Why a message cannot be appended to the log.
@@ -87,10 +86,10 @@ impl LogPublisher {
         outcome(self.publication.offer(&self.buffer))
     }
 
-    /// Fails like [`Self::append`].
-    pub(crate) fn append_running_time(
+    /// Appends an entry of a feature. Fails like [`Self::append`].
+    pub(crate) fn append_entry<'a>(
         &mut self,
-        entry: &RunningTime,
+        entry: &impl Message<'a>,
     ) -> Result<Outcome, AppendError> {
         self.buffer.resize(entry.encoded_length(), 0);
         entry.encode(&mut self.buffer)?;

@@ -42,6 +42,8 @@ fn perform_peer_actions(member: &mut Member, now: Now) -> Result<usize, Halt> {
     let done = core.drain_peers(|action| match action {
         // The directory must name the log before it has a part of that log.
         PeerAction::Persist(_) if facts.is_writing_identity => Outcome::BackPressured,
+        // A restart must find the endpoints of a stored membership, and a snapshot has no list.
+        PeerAction::Persist(_) if facts.is_writing_members => Outcome::BackPressured,
         PeerAction::Persist(record) => {
             let perform = if batched > 0 { Persister::perform_batched } else { Persister::perform };
             match perform(persister, now, record, recording_id, timestamp) {

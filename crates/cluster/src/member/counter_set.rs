@@ -68,6 +68,14 @@ impl CounterSet {
         self.counters.push((id, OptionalCounter::new(pending, value)));
     }
 
+    /// Removes the counters of a type whose rest of the key is not kept.
+    pub(crate) fn retain(&mut self, row: &CounterRow, is_kept: impl Fn(i32) -> bool) {
+        let count = self.counters.len();
+        self.counters
+            .retain(|((type_id, key), _)| *type_id != row.type_id || key.is_none_or(&is_kept));
+        self.answered = if self.counters.len() == count { self.answered } else { 0 };
+    }
+
     /// Takes the counters that the driver has created.
     pub(crate) fn publish(&mut self) {
         while self.counters.get_mut(self.answered).is_some_and(|it| it.1.poll().is_some()) {

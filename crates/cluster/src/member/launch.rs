@@ -35,6 +35,7 @@ use replacing::Replacing;
 use restarting::Restarting;
 use snapshot_join::SnapshotJoin;
 
+use crate::features::members::MemberLists;
 use crate::features::replacement::ReplacementExchange;
 use crate::features::snapshot_join::Progress;
 use crate::features::transfer::CloseHandle;
@@ -62,6 +63,7 @@ struct StartupContext {
     identity: IdentityStore,
     authenticator: Box<dyn Authenticator>,
     settings: Settings,
+    lists: MemberLists,
     replacements: ReplacementExchange,
     /// Options of the module's session with its archive.
     archive: archive_client::Config,
@@ -137,6 +139,7 @@ pub fn launch(
         || JournalFile::new(ports, &config.member.directory).read()?.is_some();
     let (identity, finding) = IdentityStore::open(ports, &config, has_log)?;
     directory.findings.extend(finding);
+    let lists = MemberLists::open(&config, &mut settings, (&directory, &identity), ports)?;
     let replacements = ReplacementExchange::open(&config, &mut settings, ports, now)?;
     let archive = archive_client::Config {
         response_stream_id: response_stream(&config, &archive),
@@ -159,6 +162,7 @@ pub fn launch(
         identity,
         authenticator,
         settings,
+        lists,
         replacements,
         archive,
         progress,

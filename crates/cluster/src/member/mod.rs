@@ -27,6 +27,7 @@ use crate::features::retention::status::Status;
 use crate::files::persist::Persister;
 use crate::log::archive::LogArchive;
 use crate::options::config::{Config, Settings};
+use crate::options::members::ClusterMember;
 use crate::transport::peers::Peers;
 use crate::transport::services::Services;
 use crate::transport::services::files::FileRequests;
@@ -65,6 +66,9 @@ pub(crate) struct Facts {
     /// The durable identity of the log.
     pub(crate) identity: IdentityState,
     pub(crate) is_writing_identity: bool,
+    pub(crate) is_writing_members: bool,
+    /// The members of a new list, until they have replaced those of the settings.
+    pub(crate) new_members: Option<Vec<ClusterMember>>,
     /// Whether the identity is about to be established. Clients and backups wait for it, so that
     /// they learn it with their first answer.
     pub(crate) is_identity_awaited: bool,

@@ -259,7 +259,8 @@ impl Peers {
             let report = |text| on_error(PeerError::Options(text));
             if let Ok(index) = routes.binary_search_by_key(&template_id, |it| it.template_id) {
                 let from = routes[index].sender(bytes, proofs.cluster_id());
-                let is_accepted = from.is_some_and(|id| links.contains_key(&id))
+                let is_open = routes[index].is_open_to_strangers;
+                let is_accepted = from.is_some_and(|id| is_open || links.contains_key(&id))
                     && proofs.accept_from(from, bytes, session_id, report)
                     && machines.accepts(session_id)
                     && (!routes[index].needs_claim || identities.shares_history(session_id));
@@ -297,7 +298,11 @@ impl Peers {
                 Err(error) => return on_error(error.into()),
             };
             let is_other_cluster = difference.as_ref().is_some_and(|it| it.is_other_cluster);
-            report_if_new(differences, from, difference, &mut on_error);
+            // A new node that lists further members waits to be added, which is no error.
+            if is_other_cluster || links.contains_key(&from) || introduction.known.settled.is_some()
+            {
+                report_if_new(differences, from, difference, &mut on_error);
+            }
             let report = |text| on_error(PeerError::Options(text));
             if !is_other_cluster
                 && machines.admit((from, session_id), bytes, report)

@@ -31,6 +31,8 @@ pub const KNOWS_SETTLED: i32 = 1;
 pub const KNOWS_ATTACHMENTS: i32 = 2;
 /// A flag of [`IdentityReport`]: all services of the sender accept batches of numbered messages.
 pub const ACCEPTS_BATCHES: i32 = 4;
+/// A flag of [`IdentityReport`]: the sender has a version that follows the log's list of members.
+pub const KNOWS_MEMBER_LISTS: i32 = 8;
 
 /// The random number that identifies a log. It is never 0, and is shown as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -8,6 +8,7 @@ use coracle_wire::cluster::feed::FeedMessage;
 use coracle_wire::cluster::files::FileMessage;
 use coracle_wire::cluster::fingerprint::FingerprintMessage;
 use coracle_wire::cluster::identity::MemberIdentity;
+use coracle_wire::cluster::member_list::MemberListMessage;
 use coracle_wire::cluster::progress::MemberProgress;
 use coracle_wire::cluster::query::load::QueryLoad;
 use coracle_wire::cluster::repair::RepairMessage;
@@ -27,6 +28,12 @@ fn assert_fields(file: &str, decode: impl Fn(&[u8]) -> String) {
 #[test]
 fn the_messages_about_time_are_decoded_to_their_fields() {
     assert_fields(include_str!("data/clock.txt"), |it| format!("{:?}", ClockMessage::decode(it)));
+}
+
+#[test]
+fn the_lists_of_members_are_decoded_to_their_fields() {
+    let file = include_str!("data/member_list.txt");
+    assert_fields(file, |bytes| format!("{:?}", MemberListMessage::decode(bytes)));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 mod backups;
 mod interruptions;
+mod members;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -39,7 +40,7 @@ impl Machines {
             ["0100007F", "00000000"].iter().all(|it| !sockets.contains(&format!("{it}:{port:04X}")))
         };
         // Member n uses the four ports after the base port + 100 n.
-        let are_free = |base: &u16| (0..3).all(|id| (1..5).all(|it| is_free(base + 100 * id + it)));
+        let are_free = |base: &u16| (0..5).all(|id| (1..5).all(|it| is_free(base + 100 * id + it)));
         let base_port = (port_min..32_000).step_by(10).find(are_free).unwrap();
         Self { directory, base_port, processes: BTreeMap::new() }
     }

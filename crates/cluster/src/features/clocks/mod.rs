@@ -75,7 +75,7 @@ impl Feature for Clocks {
         let Some(publisher) = log.publisher() else { return Ok(Work::NONE) };
         // The publication is unusable after an error, so the next event ends the member.
         let has_appended = core.announce_time(now, |entry| {
-            publisher.append_running_time(&entry).unwrap_or_else(|error| {
+            publisher.append_entry(&entry).unwrap_or_else(|error| {
                 errors.report(error);
                 Outcome::BackPressured
             })

@@ -96,6 +96,11 @@ impl Counters for Own<'_> {
         core.status().toggle() != before
     }
 
+    fn endpoint_of(&self, member_id: i32) -> Option<String> {
+        let listed = self.member.settings.members.iter().find(|it| it.id.0 == member_id);
+        listed.map(|it| it.consensus.clone())
+    }
+
     fn is_running(&self) -> bool {
         self.member.core.status().halted().is_none()
     }

@@ -6,7 +6,7 @@ mod desk;
 mod execution;
 
 use client::{CorrelationId, ExclusivePublication, OfferError, Resource, Subscription};
-use consensus::ModuleState;
+use consensus::{MemberChange, ModuleState};
 use runtime::identity::Role;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::operator::{Command, OperatorRequest, OperatorResponse, Outcome, STREAM};
@@ -222,6 +222,8 @@ impl Connection {
     fn answer(&mut self, member: &mut Member, request: &Request, (outcome, text): &Answer) {
         let result = match (request.command, outcome) {
             (Command::FindLeader, _) => None,
+            // `coracle member` repeats this request while it waits.
+            (command, _) if command == control::Request::Members.command().0 => None,
             (Command::Describe, Outcome::Done) => {
                 (!std::mem::replace(&mut self.has_described, true)).then(|| "done".to_string())
             }
@@ -247,7 +249,13 @@ impl Connection {
     }
 
     fn log(&self, member: &Member, request: &Request, result: &str) {
+        let change = match control::Request::of_command(request.command, request.member_id) {
+            Some(control::Request::ChangeMembers(change)) => Some(change),
+            _ => None,
+        };
         let command = match (request.command, request.member_id) {
+            (_, id) if matches!(change, Some(MemberChange::Add(_))) => format!("member add {id}"),
+            (_, id) if change.is_some() => format!("member remove {id}"),
             (Command::FollowerSnapshot, _) => "snapshot --follower".to_string(),
             (Command::TransferLeadership, id @ 0..) => format!("transfer-leadership --to {id}"),
             (Command::TransferLeadership, _) => "transfer-leadership".to_string(),

@@ -47,6 +47,7 @@ pub(super) fn publish(member: &mut Member, health: &Health) {
     // The cause comes last, so that a reader that sees it also sees its duration.
     let version = || concat!(" version=", env!("CARGO_PKG_VERSION")).into();
     counters.set_detailed(STALL_CAUSE, None, version, health.stall.code().into());
+    counters.retain(CONDITION, |id| settings.members.iter().any(|it| it.id.0 == id));
     let peers = core.status().peers_progress().map(|peer| (peer.member, peer.condition));
     for (id, condition) in peers.chain([(settings.own.id, health.condition)]) {
         let Some(listed) = settings.members.iter().find(|it| it.id == id) else { continue };

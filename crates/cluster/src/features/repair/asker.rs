@@ -188,7 +188,10 @@ impl Asker {
             let (id, origin) = (subject.recording_id().0, PieceOrigin::SameStream);
             Step::Writing(None, parts.archive.write_piece(id, position, 0, &frame, origin))
         });
-        let unasked: Vec<_> = self.members.iter().map(|&(id, _)| id).collect();
+        // The members may have changed since the start.
+        let listed = parts.settings.members.iter().map(|it| it.id);
+        let mut unasked: Vec<_> = listed.filter(|&id| id != parts.settings.own.id).collect();
+        unasked.sort_by_key(|id| self.members.iter().position(|it| it.0 == *id));
         Attempt { subject, rest, request, answers: Answers::new(&unasked), unasked, step }
     }
 }

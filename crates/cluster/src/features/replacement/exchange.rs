@@ -8,7 +8,7 @@ use runtime::{Halt, Now, Ports, Work};
 
 use super::{Action, Replacements};
 use crate::features::{Feature, Member};
-use crate::files::machines::{FILE_NAME, MachinesFile};
+use crate::files::machines::{FILE_NAME, Machines, MachinesFile};
 use crate::member::Errors;
 use crate::options::config::{ChannelsConfig, Config, Settings};
 use crate::options::members;
@@ -19,6 +19,8 @@ use crate::transport::peers::{MachineEvent, Peers};
 pub(crate) struct ReplacementExchange {
     replacements: Replacements,
     file: MachinesFile,
+    /// What the file has, or is about to have.
+    stored: Machines,
 }
 
 impl ReplacementExchange {
@@ -44,8 +46,8 @@ impl ReplacementExchange {
         let random = || ports.rng("replacement").next_u64().cast_signed() ^ now.epoch.0;
         let request_id = config.member.replace.then(random);
         let replacements =
-            Replacements::new(&settings.own, &settings.members, machines, request_id);
-        let exchange = Self { replacements, file };
+            Replacements::new(&settings.own, &settings.members, machines.clone(), request_id);
+        let exchange = Self { replacements, file, stored: machines };
         exchange.update_settings(settings);
         Ok(exchange)
     }
@@ -97,7 +99,10 @@ impl ReplacementExchange {
                     sent = peers.answer((member, endpoint), &notice, settings, channels);
                 }
                 Action::Apply => {
-                    self.file.store(self.replacements.machines());
+                    if self.stored != *self.replacements.machines() {
+                        self.stored.clone_from(self.replacements.machines());
+                        self.file.store(&self.stored);
+                    }
                     self.update_settings(settings);
                     self.update_peers(peers, settings, channels);
                     has_changed = true;
@@ -134,7 +139,10 @@ enum Event {
 impl Feature for ReplacementExchange {
     /// Passes new endpoints to the parts of the member that use them.
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
-        let Member { core, log, peers, clients, settings, config, errors, .. } = member;
+        let Member { core, log, peers, clients, settings, config, errors, facts, .. } = member;
+        if let Some(members) = facts.new_members.take() {
+            self.replacements.set_members(members);
+        }
         if self.advance(peers, (settings, &config.channels), errors, now).map_err(Halt::Failed)? {
             let endpoints = &settings.consensus.ingress_endpoints;
             log.set_members(&settings.members);

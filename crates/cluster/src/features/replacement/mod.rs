@@ -96,6 +96,15 @@ impl Replacements {
         Self { own, members, machines, request, alive_at, next_send: Nanos(0), actions }
     }
 
+    /// Takes the members of a new list in place of the configured ones.
+    pub(crate) fn set_members(&mut self, mut members: Vec<ClusterMember>) {
+        // The start has reported the replaced machines.
+        drop(self.machines.reconcile(self.own.id, &mut members));
+        self.alive_at.retain(|id, _| members.iter().any(|member| member.id == *id));
+        self.members = members;
+        self.actions.push(Action::Apply);
+    }
+
     /// All members with their present endpoints, ordered by id.
     pub(crate) fn members(&self) -> &[ClusterMember] {
         &self.members

@@ -290,7 +290,9 @@ impl Retention {
         now: Now,
     ) {
         let (core, consensus) = (&mut member.core, &member.settings.consensus);
-        let followers = self.statuses.active_in_term(core.status().leadership_term_id(), now.mono);
+        let mut followers =
+            self.statuses.active_in_term(core.status().leadership_term_id(), now.mono);
+        followers.retain(|it| consensus.members.contains(&it.member));
         let in_nanos = |time: i64| Nanos(time.saturating_mul(consensus.time_unit.in_nanos()));
         let snapshots = followers.iter().copied().chain([own]).filter_map(|it| it.newest.as_ref());
         let result_by_all = core.status().snapshot_result().cloned();
@@ -346,10 +348,15 @@ impl Retention {
         else {
             return Ok(());
         };
-        let others = self.statuses.active_in_term(term, now.mono);
+        // Only the snapshots of voters count, and a member that joins removes nothing.
+        let consensus = &member.settings.consensus;
+        if !consensus.members.contains(&own.member) {
+            return Ok(());
+        }
+        let mut others = self.statuses.active_in_term(term, now.mono);
+        others.retain(|it| consensus.members.contains(&it.member));
         let other_snapshots: Vec<_> = others.iter().map(|it| it.snapshot_position()).collect();
         let own_snapshots: Vec<_> = self.snapshots.iter().map(|set| set.position).collect();
-        let consensus = &member.settings.consensus;
         let purge = Purge {
             own_snapshots: &own_snapshots,
             keep: self.keep(),

@@ -201,6 +201,7 @@ impl Rules {
 
     fn show(&self, Member { settings, counters, .. }: &mut Member, now: Nanos) {
         let all = settings.members.iter().map(|it| (it.id.0, self.newest_of(it.id.0, now)));
+        counters.retain(NEWEST, |id| settings.members.iter().any(|it| it.id.0 == id));
         for (id, newest) in all.clone() {
             counters.set_detailed(NEWEST, Some(id), || format!(" memberId={id}"), newest);
         }

@@ -42,7 +42,7 @@ pub(crate) struct StateComparison {
     /// This member's services whose hash differed from that of a majority, when a majority last
     /// agreed.
     outvoted: BTreeSet<i32>,
-    quorum: usize,
+    pub(crate) quorum: usize,
     pub(crate) comparisons: i64,
     pub(crate) mismatches: i64,
 }

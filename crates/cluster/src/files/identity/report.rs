@@ -2,7 +2,8 @@
 
 use consensus::{IdentityState, Incarnation, LeadershipTermId, LogClaim, MemberId};
 use wire::cluster::identity::{
-    IdentityReport, IdentityStage, KNOWS_ATTACHMENTS, KNOWS_SETTLED, KnownDirectory,
+    IdentityReport, IdentityStage, KNOWS_ATTACHMENTS, KNOWS_MEMBER_LISTS, KNOWS_SETTLED,
+    KnownDirectory,
 };
 
 /// A report with only the state.
@@ -45,6 +46,7 @@ pub(crate) fn with_report<T>(
         member_id: member.0,
         cluster_id,
         flags: KNOWS_ATTACHMENTS
+            | KNOWS_MEMBER_LISTS
             | service_flags
             | if claim.knows_settled { KNOWS_SETTLED } else { 0 },
         directories: directories.as_slice().into(),

@@ -3,6 +3,7 @@
 
 use archive_client::Recording;
 use client::{ExclusivePublication, Pending};
+use consensus::MemberId;
 use runtime::{Nanos, Now};
 use wire::position::{Position, SessionId, TermId};
 
@@ -52,7 +53,7 @@ impl LogPublication {
         let Environment { handle, settings, channels, .. } = environment;
         let tags = next_tags(environment);
         let end = log_end(environment, recording, position);
-        let is_only_member = settings.members.len() == 1;
+        let is_only_member = settings.consensus.members.len() == 1;
         let binds_source = channels.log_control_enabled;
         let own = &settings.own;
         let channel =
@@ -126,16 +127,22 @@ impl LogArchive {
         else {
             return;
         };
-        let publication = publisher.publication();
-        for (destination, channel) in
-            destinations.iter_mut().zip(destination_channels(&self.environment))
-        {
-            if destination.channel != channel {
-                // If the removal fails, the old destination stays until the next election.
-                drop(publication.remove_destination(&destination.channel));
-                *destination = Destination::add(publication, channel);
+        let (publication, channels) =
+            (publisher.publication(), destination_channels(&self.environment));
+        for old in destinations.extract_if(.., |it| !channels.contains(&it.channel)) {
+            // If the removal fails, the old destination stays until the next election.
+            drop(publication.remove_destination(&old.channel));
+        }
+        for channel in channels {
+            if destinations.iter().all(|it| it.channel != channel) {
+                destinations.push(Destination::add(publication, channel));
             }
         }
+    }
+
+    /// The next publication is for a leader with these voters.
+    pub(crate) fn set_voters(&mut self, voters: &[MemberId]) {
+        self.environment.settings.consensus.members = voters.to_vec();
     }
 }
 

@@ -36,7 +36,7 @@ impl ConsensusModule {
         now: Now,
     ) {
         let Resources { client, startup, services, peers, gauges, repair } = resources;
-        let StartupContext { mut directory, settings, identity, replacements, .. } = startup;
+        let StartupContext { mut directory, settings, identity, lists, replacements, .. } = startup;
         let findings = std::mem::take(&mut directory.findings);
         let handle = client.handle();
         let (key, label) = counters::recovery(snapshots, self.config.member.cluster_id);
@@ -82,7 +82,7 @@ impl ConsensusModule {
         };
         member.facts.loading.extend(snapshots.iter().flat_map(|set| &set.services));
         let (ports, archive, join) = (&self.ports, startup.archive, startup.progress);
-        let start = Start { ports, archive, identity, join, repair, replacements, now };
+        let start = Start { ports, archive, identity, join, repair, lists, replacements, now };
         let stalls = StallTracker::new(self.config.limits.cycle_threshold);
         let module = Module {
             features: Features::new(&mut member, start),

@@ -7,7 +7,9 @@ use consensus::{
     IdentityState, Introduction, LogClaim, MemberId, SourceIdentity, excluded_members,
 };
 use runtime::Nanos;
-use wire::cluster::identity::{ACCEPTS_BATCHES, IdentityReport, KNOWS_ATTACHMENTS};
+use wire::cluster::identity::{
+    ACCEPTS_BATCHES, IdentityReport, KNOWS_ATTACHMENTS, KNOWS_MEMBER_LISTS,
+};
 use wire::cluster::proof::Proof;
 use wire::position::SessionId;
 
@@ -78,6 +80,13 @@ impl Identities {
     /// Removes and returns a member whose earlier messages the core has to forget.
     pub(crate) fn next_withdrawn(&mut self) -> Option<MemberId> {
         self.withdrawn.pop()
+    }
+
+    /// Forgets a member that has left. Another machine may get its id.
+    pub(super) fn forget(&mut self, member: MemberId) {
+        self.peers.remove(&member);
+        self.flags.remove(&member);
+        self.excluded_sessions.remove(&member);
     }
 
     pub(super) fn next_warning(&mut self) -> Option<String> {
@@ -173,6 +182,12 @@ impl Peers {
         self.identities.service_flags & ACCEPTS_BATCHES != 0 && self.all_have_flag(ACCEPTS_BATCHES)
     }
 
+    /// A member that was heard, and has a version that keeps its configured members.
+    pub(crate) fn member_without_lists(&self) -> Option<MemberId> {
+        let mut flags = self.identities.flags.iter().filter(|it| self.links.contains_key(it.0));
+        flags.find(|(_, flags)| **flags & KNOWS_MEMBER_LISTS == 0).map(|it| *it.0)
+    }
+
     fn all_have_flag(&self, flag: i32) -> bool {
         let flags = &self.identities.flags;
         self.links.keys().all(|member| flags.get(member).is_some_and(|it| it & flag != 0))
@@ -212,14 +227,9 @@ impl Peers {
         }
         let is_urgent = own.term.is_some() && own.state.established().is_none();
         *next_report = now + if is_urgent { SHORT_INTERVAL } else { INTERVAL };
-        let length = encoded.0.len();
-        self.buffer.resize(length.max(self.buffer.len()), 0);
-        self.buffer[..length].copy_from_slice(&encoded.0);
-        for index in 0..self.links.len() {
-            if let Some(&to) = self.links.keys().nth(index) {
-                self.send_encoded(to, length);
-            }
-        }
+        let claim = std::mem::take(&mut encoded.0);
+        self.send_notice(&claim);
+        self.identities.encoded.0 = claim;
     }
 }
 

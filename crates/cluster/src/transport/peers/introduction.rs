@@ -21,6 +21,8 @@ pub(super) struct Options {
     endpoints: BTreeMap<i32, String>,
     /// `id=host:port` of all members, joined by commas.
     text: String,
+    /// Whether the log decides about the members, so that lists differ during each change.
+    pub(super) allows_other_members: bool,
 }
 
 /// How the options of another member differ.
@@ -117,7 +119,7 @@ impl Options {
             members.iter().map(|member| (member.id.0, member.consensus.clone())).collect();
         let text: Vec<String> =
             endpoints.iter().map(|(id, endpoint)| format!("{id}={endpoint}")).collect();
-        Self { cluster_id, text: text.join(","), endpoints }
+        Self { cluster_id, text: text.join(","), endpoints, allows_other_members: false }
     }
 
     /// Compares the options of the member `from` with those of this member. `theirs` is the list of
@@ -147,7 +149,8 @@ impl Options {
         });
         let listed: BTreeMap<i32, &str> = entries.collect();
         if !listed.keys().eq(self.endpoints.keys()) {
-            return Some(Difference { text: text("other members"), is_other_cluster: false });
+            let difference = Difference { text: text("other members"), is_other_cluster: false };
+            return (!self.allows_other_members).then_some(difference);
         }
         let hosts = |endpoints: &mut dyn Iterator<Item = &str>| {
             endpoints.map(|it| host_and_port(it).0.to_string()).collect::<Vec<_>>()

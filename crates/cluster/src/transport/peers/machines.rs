@@ -20,7 +20,7 @@ use crate::options::members::ClusterMember;
 /// repeat the messages that caused them.
 const EVENTS_MAX: usize = 64;
 /// Maximum number of publications for answers to machines that are not in the list of members.
-const UNLISTED_MACHINES_MAX: usize = 4;
+const UNLISTED_MACHINES_MAX: usize = consensus::MEMBERS_MAX;
 /// The publication to such a machine is closed this long after the last answer sent on it.
 const UNLISTED_MACHINE_TIMEOUT: Nanos = Nanos::from_secs(5);
 
@@ -125,17 +125,36 @@ impl Peers {
         matches!(self.links.get(&member), Some((_, Link::Open(it))) if it.is_connected())
     }
 
-    /// Sends to the endpoints in `settings` from now on. If `machines` names a new machine for a
-    /// member, accepts messages with that member id only from this machine.
+    /// Reports no more that a member lists other members.
+    pub(crate) const fn allow_other_members(&mut self) {
+        self.options.allows_other_members = true;
+    }
+
+    /// Sends to the members and endpoints in `settings` from now on. If `machines` names a new
+    /// machine for a member, accepts messages with that member id only from this machine.
     pub(crate) fn set_members(
         &mut self,
         settings: &Settings,
         config: &ChannelsConfig,
         machines: &Machines,
     ) {
+        let allows_other_members = self.options.allows_other_members;
         self.options = introduction::Options::new(settings.cluster_id, &settings.members);
-        for member in &settings.members {
-            let Some((channel, link)) = self.links.get_mut(&member.id) else { continue };
+        self.options.allows_other_members = allows_other_members;
+        let others = || settings.members.iter().filter(|member| member.id != settings.own.id);
+        self.proofs.set_others(others().map(|member| member.id).collect());
+        self.links.retain(|&id, _| {
+            let is_listed = others().any(|member| member.id == id);
+            if !is_listed {
+                self.identities.forget(id);
+                self.machines.senders.forget(id);
+            }
+            is_listed
+        });
+        for member in others() {
+            // The entry of a new member gets its publication below.
+            let closed = || (String::new(), Link::Refused { retry_at: Nanos::MAX });
+            let (channel, link) = self.links.entry(member.id).or_insert_with(closed);
             let is_announced = machines.get(member.id).is_some();
             self.machines.senders.set(member.id, &member.consensus, is_announced);
             let new_channel = channel_to(member, settings, config);
@@ -161,18 +180,30 @@ impl Peers {
     /// are dropped, until the publication to that machine is connected.
     pub(crate) fn answer(
         &mut self,
-        (member, endpoint): (MemberId, String),
+        machine: (MemberId, String),
         notice: &Notice,
         settings: &Settings,
         config: &ChannelsConfig,
     ) -> Result<(), PeerError> {
+        self.answer_with(machine, &notice.encode(self.proofs.cluster_id())?, settings, config);
+        Ok(())
+    }
+
+    /// Like [`Peers::answer`], for any message.
+    pub(crate) fn answer_with(
+        &mut self,
+        (member, endpoint): (MemberId, String),
+        message: &[u8],
+        settings: &Settings,
+        config: &ChannelsConfig,
+    ) {
         let unlisted = ClusterMember { consensus: endpoint, ..settings.own.clone() };
         let channel = channel_to(&unlisted, settings, config);
         let MachineState { unlisted_machines, now, .. } = &mut self.machines;
         if unlisted_machines.len() >= UNLISTED_MACHINES_MAX
             && !unlisted_machines.contains_key(&channel)
         {
-            return Ok(());
+            return;
         }
         let (link, until) = unlisted_machines.entry(channel).or_insert_with_key(|channel| {
             let pending = self.handle.add_exclusive_publication(channel, self.stream_id);
@@ -183,8 +214,7 @@ impl Peers {
         if matches!(link, Link::Open(_)) {
             *until = *now + UNLISTED_MACHINE_TIMEOUT;
         }
-        offer(link, &notice.encode(self.proofs.cluster_id())?, member, &self.proofs);
-        Ok(())
+        offer(link, message, member, &self.proofs);
     }
 }
 

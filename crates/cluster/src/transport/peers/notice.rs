@@ -77,14 +77,19 @@ impl Notice {
 /// Parses a member with its endpoints. The error does not quote the input: the error log keeps each
 /// distinct text, so a sender could otherwise fill that log.
 fn member(bytes: &[u8]) -> Result<ClusterMember, String> {
+    let cause = "invalid message about a replaced machine: an endpoint is not host:port";
+    parse_member(bytes).ok_or_else(|| cause.to_string())
+}
+
+/// Parses a member that another machine has sent. `None` unless each endpoint is `host:port`.
+pub(crate) fn parse_member(bytes: &[u8]) -> Option<ClusterMember> {
     let text = std::str::from_utf8(bytes).ok();
     let member = text.and_then(|text| ClusterMember::parse(text).ok());
     let is_valid = |member: &ClusterMember| {
         let text = member.to_string();
         text.split(',').skip(1).filter(|field| !field.is_empty()).all(is_endpoint)
     };
-    let cause = "invalid message about a replaced machine: an endpoint is not host:port";
-    member.filter(is_valid).ok_or_else(|| cause.to_string())
+    member.filter(is_valid)
 }
 
 /// Whether `text` is `host:port`. An endpoint becomes a part of channels and of lists, so it must

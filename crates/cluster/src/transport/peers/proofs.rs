@@ -65,6 +65,11 @@ impl Proofs {
         self.exempt.clone_from(&access.exempt);
     }
 
+    pub(super) fn set_others(&mut self, others: Vec<MemberId>) {
+        self.authenticated.retain(|id| others.contains(id));
+        self.others = others;
+    }
+
     /// Whether `message` may be sent to the member `to`. If `to` must send proofs and its last
     /// message had no valid one, it gets only the messages that begin an election, and so learns of
     /// no leader to follow. A member with the right secret soon gets all messages: from its start

@@ -13,6 +13,7 @@ pub(crate) struct Route {
     sender_offset: usize,
     cluster_id_offset: Option<usize>,
     pub(super) needs_claim: bool,
+    pub(super) is_open_to_strangers: bool,
 }
 
 impl Route {
@@ -24,6 +25,7 @@ impl Route {
             sender_offset: offset(M::FIELDS, sender),
             cluster_id_offset: find_offset(M::FIELDS, "cluster_id"),
             needs_claim: false,
+            is_open_to_strangers: false,
         }
     }
 
@@ -31,6 +33,12 @@ impl Route {
     /// messages are accepted until the sender has shown that it does not.
     pub(crate) const fn within_history(self) -> Self {
         Self { needs_claim: true, ..self }
+    }
+
+    /// Also accepts the message from a machine that is not in the list of members. It needs the
+    /// same secret or key as a member.
+    pub(crate) const fn also_from_strangers(self) -> Self {
+        Self { is_open_to_strangers: true, ..self }
     }
 
     /// The sender that a message names; `None` if the message is too short, or of another cluster.
@@ -85,6 +93,17 @@ impl Peers {
             match encode(&mut self.buffer) {
                 Ok(length) => self.send_encoded(to, length),
                 Err(error) => self.encode_error = Some(error),
+            }
+        }
+    }
+
+    /// Sends a message to each other member, also to one that has sent no proof yet.
+    pub(crate) fn send_notice(&mut self, message: &[u8]) {
+        self.buffer.resize(message.len().max(self.buffer.len()), 0);
+        self.buffer[..message.len()].copy_from_slice(message);
+        for index in 0..self.links.len() {
+            if let Some(&to) = self.links.keys().nth(index) {
+                self.send_encoded(to, message.len());
             }
         }
     }

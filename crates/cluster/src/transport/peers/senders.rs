@@ -58,6 +58,11 @@ impl Senders {
         sender.is_announced = is_announced;
     }
 
+    /// Forgets a member that has left.
+    pub(super) fn forget(&mut self, member: MemberId) {
+        self.0.remove(&member);
+    }
+
     /// Whether to accept a message of a type that can have an introduction. `claimed_endpoint` is
     /// the sender's endpoint according to the introduction. It is `None` if the sender runs Aeron,
     /// because Aeron sends no introductions.

@@ -137,6 +137,14 @@ impl Counters for DriverCounters<'_> {
         })
     }
 
+    fn endpoint_of(&self, member_id: i32) -> Option<String> {
+        let (record, _) = self.counters.iter().rfind(|(it, _)| {
+            it.type_id == wire::cluster::progress::MEMBER_CONDITION_TYPE
+                && it.key.get(4..8) == Some(&member_id.to_le_bytes())
+        })?;
+        record.label.split(' ').find_map(|word| word.strip_prefix("endpoint=")).map(String::from)
+    }
+
     fn is_running(&self) -> bool {
         let all = self.control.directory.counters();
         let toggle = self.newest(Gauge::ControlToggle.type_id());

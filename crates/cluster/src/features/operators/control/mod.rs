@@ -11,10 +11,11 @@ mod request;
 mod tests;
 mod verdict;
 
-use consensus::{ModuleState, Toggle, TransferError};
+use consensus::{ChangeError, MemberChange, ModuleState, Toggle, TransferError};
 use wire::counters::CounterTypeId;
 use wire::counters::table::CounterRow;
 
+pub use crate::features::members::overview::Part;
 pub use request::Request;
 pub use verdict::{Done, Doubt, Failure, UNKNOWN, Verdict};
 
@@ -25,7 +26,7 @@ use crate::features::retention::counters::{
     FOLLOWER_RESULT, FOLLOWER_TOGGLE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
 };
 use crate::features::rules::{self, LimitError, SwitchError};
-use crate::features::transfer;
+use crate::features::{members, transfer};
 
 const NOT_TYPED: &str = "this member runs no typed service, or is still starting";
 const NO_SNAPSHOT: &str =
@@ -43,6 +44,10 @@ pub trait Counters {
     fn replace(&mut self, type_id: CounterTypeId, old: i64, new: i64) -> bool;
     /// Whether the consensus module that has these counters still runs.
     fn is_running(&self) -> bool;
+    /// The consensus endpoint of a member, for a table.
+    fn endpoint_of(&self, _member_id: i32) -> Option<String> {
+        None
+    }
 }
 
 /// A request that is under way, with the values of the counters at its beginning.
@@ -186,8 +191,10 @@ impl Execution {
         let is_deposed = toggle_is(counters, Toggle::Inactive) || self.has_seen_election(counters);
         match verdict {
             _ if !counters.is_running() => unknown(Doubt::Ended),
-            // A transfer is an election, and the member reports who has won it.
-            _ if matches!(self.request, Request::Transfer(_)) => verdict,
+            // These lead to an election, and the member reports their result after it too.
+            _ if matches!(self.request, Request::Transfer(_) | Request::ChangeMembers(_)) => {
+                verdict
+            }
             // Aeron shows nothing that outlasts an election.
             Some(Ok(_)) if self.suspensions.is_some() => verdict,
             _ if is_deposed => unknown(Doubt::Election),
@@ -268,6 +275,15 @@ impl Execution {
                 Err(TransferError::NoNewLeader) => unknown(Doubt::NoNewLeader),
                 Err(error) => Some(Err(Failure::NotTransferred(error))),
             },
+            Request::ChangeMembers(change) => match (members::decode_result(value)?, change) {
+                (Ok(()), MemberChange::Add(id)) => {
+                    done(format!("member {} votes once it has caught up", id.0), 0)
+                }
+                (Ok(()), MemberChange::Remove(id)) => done(format!("member {} leaves", id.0), 0),
+                (Ok(()), _) => done("the members change", 0),
+                (Err(ChangeError::NotLeader), _) => unknown(Doubt::Election),
+                (Err(error), _) => Some(Err(Failure::NotChanged(error))),
+            },
             Request::Switch(_) => match SwitchError::result_of(value)? {
                 Ok(()) => rules_overview(counters),
                 Err(SwitchError::NotLeader) => unknown(Doubt::Election),
@@ -294,6 +310,9 @@ fn feature_counter(request: Request) -> (&'static CounterRow, i64, &'static str)
     match request {
         Request::Transfer(to) => {
             (transfer::CONTROL, transfer::encode_request(to).unwrap_or(i64::MAX), earlier)
+        }
+        Request::ChangeMembers(change) => {
+            (members::CONTROL, members::encode_request(change), earlier)
         }
         Request::Switch(number) => (rules::CONTROL, number.into(), NOT_TYPED),
         Request::SetLimit(packed) => (rules::LIMIT_CONTROL, packed, NOT_TYPED),
@@ -324,6 +343,13 @@ fn answer_at_once(request: Request, counters: &dyn Counters) -> Option<Verdict> 
             rules_overview(counters)
         }
         Request::Limits => limits_overview(counters),
+        Request::Members => members::overview::table(counters).map_or_else(
+            || unsupported("this member runs Aeron, or is still starting"),
+            |table| done(table, 0),
+        ),
+        Request::ChangeMembers(change) if members::encode_request(change) <= 0 => {
+            unsupported("a member id is not negative")
+        }
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
 //! [`Request`]: what an operator asks of a cluster, and its forms in a toggle and on the wire.
 
-use consensus::{MemberId, Toggle};
+use consensus::{MemberChange, MemberId, Toggle};
 use wire::cluster::operator::Command;
 
 use crate::features::fingerprints;
@@ -27,7 +27,17 @@ pub enum Request {
     /// The value is from [`Limit::pack`](wire::cluster::rules::Limit::pack).
     SetLimit(i64),
     Fingerprints(fingerprints::Request),
+    /// Only shows the members.
+    Members,
+    /// Done once the log wants the change. [`Request::Members`] shows when it is complete.
+    ChangeMembers(MemberChange),
 }
+
+/// The codes of commands. Programs may match [`Command`] exhaustively, so it gets no further
+/// variants.
+const LIST_MEMBERS: i32 = 110;
+const ADD_MEMBER: i32 = 111;
+const REMOVE_MEMBER: i32 = 112;
 
 /// The requests that the control toggle takes.
 const TOGGLES: [(Request, Toggle, Command); 5] = [
@@ -52,7 +62,7 @@ impl Request {
     /// Whether it changes nothing.
     #[must_use]
     pub const fn is_read_only(self) -> bool {
-        matches!(self, Self::Rules | Self::Limits)
+        matches!(self, Self::Rules | Self::Limits | Self::Members)
     }
 
     /// The command for another host, with its argument.
@@ -65,6 +75,11 @@ impl Request {
             Self::Limits => Command::of_limits(0),
             Self::SetLimit(packed) => Command::of_limits(packed),
             Self::Fingerprints(request) => (Command::from_code(request.command_code()), -1),
+            Self::Members => (Command::from_code(LIST_MEMBERS), -1),
+            Self::ChangeMembers(MemberChange::Add(id)) => (Command::from_code(ADD_MEMBER), id.0),
+            Self::ChangeMembers(MemberChange::Remove(id)) => {
+                (Command::from_code(REMOVE_MEMBER), id.0)
+            }
             _ => {
                 let row = TOGGLES.into_iter().find(|it| it.0 == self);
                 (row.map_or(Command::FollowerSnapshot, |it| it.2), -1)
@@ -83,6 +98,13 @@ impl Request {
             }
             (Command::Rules, _) if argument > 0 => Self::Switch(argument),
             (Command::Rules, _) => Self::Rules,
+            (Command::Unknown(LIST_MEMBERS), _) => Self::Members,
+            (Command::Unknown(ADD_MEMBER), _) => {
+                Self::ChangeMembers(MemberChange::Add(MemberId(argument)))
+            }
+            (Command::Unknown(REMOVE_MEMBER), _) => {
+                Self::ChangeMembers(MemberChange::Remove(MemberId(argument)))
+            }
             (Command::Unknown(code), _) => {
                 Self::Fingerprints(fingerprints::Request::of_command_code(code)?)
             }

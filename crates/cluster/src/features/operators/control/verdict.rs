@@ -1,6 +1,6 @@
 //! What has become of a request.
 
-use consensus::TransferError;
+use consensus::{ChangeError, TransferError};
 use runtime::Nanos;
 use wire::cluster::operator::Outcome;
 
@@ -46,6 +46,8 @@ pub enum Failure {
     NotTransferred(TransferError),
     #[error("{0}")]
     NotSwitched(SwitchError),
+    #[error("the members are not changed: {0}")]
+    NotChanged(ChangeError),
     #[error("the outcome is unknown: {0}")]
     Unknown(Doubt),
 }
@@ -93,7 +95,11 @@ impl Failure {
             | Self::NotSuspended
             | Self::Unsupported(_)
             | Self::Refused(_) => Outcome::Refused,
-            Self::Failed(_) | Self::NotTransferred(_) | Self::NotSwitched(_) => Outcome::Failed,
+            Self::NotChanged(error) if error.may_pass() => Outcome::Refused,
+            Self::Failed(_)
+            | Self::NotTransferred(_)
+            | Self::NotSwitched(_)
+            | Self::NotChanged(_) => Outcome::Failed,
             Self::Unknown(_) => UNKNOWN,
         }
     }
