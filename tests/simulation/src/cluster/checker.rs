@@ -9,10 +9,12 @@ use runtime::{Nanos, Ports};
 
 use super::LEADERLESS_TIMEOUTS_MAX;
 use super::frames::Disk;
+use super::log_comparison::{as_index, as_position, describe_difference, find_difference};
 use super::node::{CoreView, leader_timeout};
 use super::oracle::Oracle;
 use super::pieces::Scar;
 use super::recovery::{RecoveryQuorum, RecoveryTimes};
+use super::resizes::SettledVoters;
 use super::votes::Votes;
 use super::{records, retention};
 use crate::lock;
@@ -64,6 +66,8 @@ impl MemberRecord {
 pub(super) struct MemberChecker {
     /// Members with a snapshot must have records of all terms from this position on.
     pub(super) first_term_base: i64,
+    /// `None` unless the members change while the cluster runs, and no disk is lost.
+    pub(super) settled_voters: Option<SettledVoters>,
     oracle: Arc<Mutex<Oracle>>,
     votes: Arc<Mutex<Votes>>,
     recovery_quorum: RecoveryQuorum,
@@ -118,6 +122,7 @@ impl MemberChecker {
             commit_end_by_term: BTreeMap::new(),
             recovery: None,
             first_term_base: 0,
+            settled_voters: None,
             snapshots: BTreeMap::new(),
             leaderless_max: Nanos(leader_timeout().0 * LEADERLESS_TIMEOUTS_MAX),
         }
@@ -299,6 +304,13 @@ impl MemberChecker {
         self.members.iter().map(|record| record.last).collect()
     }
 
+    /// From here on all members are voters, whatever they were configured with.
+    pub(super) fn end_resizes(&mut self) {
+        let count = self.members.len();
+        self.members.iter_mut().for_each(|record| record.configured_members = count);
+        self.settled_voters = None;
+    }
+
     /// Starts to measure times without a leader. `at` is the time at which the last fault ends.
     pub(super) fn measure_recovery(&mut self, at: Nanos) {
         self.recovery = Some(RecoveryTimes::new(at));
@@ -381,7 +393,9 @@ impl MemberChecker {
         }
         let record = &mut self.members[member];
         record.commit_max = record.commit_max.max(view.commit);
-        self.recovery_quorum.observe(&view, record.configured_members);
+        self.recovery_quorum.observe(&view);
+        let has_changed = self.settled_voters.as_mut().is_some_and(|it| it.observe(&last, &view));
+        lock(&self.oracle).totals.member_changes += u64::from(has_changed);
         // The leader may still count the lost part of the log for the quorum.
         if view.has_lost_entries && view.append < last.append {
             record.append_at_exit = last.append;
@@ -452,6 +466,9 @@ impl MemberChecker {
     /// leader may lack entries of newer terms, because the last votes for a term can arrive after a
     /// newer term has begun.
     fn check_new_leader(&mut self, member: usize, term: i64) {
+        let voters = self.settled_voters.as_ref();
+        let violation = voters.and_then(|it| it.check(member, term, &lock(&self.votes)));
+        lock(&self.oracle).violations.extend(violation);
         if self.is_corrupt(member) {
             return;
         }
@@ -482,7 +499,10 @@ impl MemberChecker {
         let copies_on_corrupt_disks = self.members.iter().filter(may_have_copy).count();
         let is_corrupt = self.is_corrupt(member);
         let (mut copies, mut copy_in_same_term, mut lost_copies) = (Vec::new(), None, 0);
-        for record in self.members.iter_mut().filter(|record| record.corrupt_since.is_none()) {
+        let voters = self.settled_voters.as_ref().map(|_| lock(&self.members[member].view).voters);
+        let counts = |index: usize| voters.is_none_or(|voters| voters >> index & 1 == 1);
+        let counted = self.members.iter_mut().enumerate().filter(|it| counts(it.0)).map(|it| it.1);
+        for record in counted.filter(|record| record.corrupt_since.is_none()) {
             let copy = record.disk.log(committed_end, to);
             // Only a member that is in `term` is certain to have the bytes of that term's leader. A
             // member that has just started, or that follows another leader, may have other bytes.
@@ -508,9 +528,9 @@ impl MemberChecker {
             + copies_on_corrupt_disks
             + lost_copies;
         let mut oracle = lock(&self.oracle);
-        // The size of the quorum follows from the number of members in the leader's configuration.
+        // Otherwise the size of the quorum follows from the leader's configuration.
         let configured_members = self.members[self.leader().unwrap_or(member)].configured_members;
-        if copies < configured_members / 2 + 1 {
+        if copies <= voters.map_or(configured_members, |it| it.count_ones() as usize) / 2 {
             oracle.fail(format!(
                 "I-5: member {member} commits {committed_end}..{to}, but only {copies} disks \
                  have these entries"
@@ -567,30 +587,4 @@ impl MemberChecker {
             self.check_recordings(member);
         }
     }
-}
-
-fn as_position(length: usize) -> i64 {
-    i64::try_from(length).unwrap_or(i64::MAX)
-}
-
-fn as_index(position: i64) -> usize {
-    usize::try_from(position).unwrap_or_default()
-}
-
-/// Compares the log on a disk, from its start up to `end`, with the committed log. Describes the
-/// difference if there is one.
-fn find_difference(disk: &mut Disk, committed: &[u8], end: i64) -> Option<String> {
-    let (from, log) = disk.retained_log(0, end);
-    let committed = committed.get(as_index(from)..as_index(end)).unwrap_or_default();
-    (log.as_deref() != Some(committed)).then(|| describe_difference(log, committed, from))
-}
-
-/// Describes how a log that begins at position `from` differs from the committed log.
-fn describe_difference(log: Option<Vec<u8>>, committed: &[u8], from: i64) -> String {
-    let Some(log) = log else { return format!("the committed log from {from} on is missing") };
-    let equal_length = log.iter().zip(committed).take_while(|(left, right)| left == right).count();
-    format!(
-        "the log differs from the committed one at position {}",
-        from + as_position(equal_length)
-    )
 }

@@ -121,6 +121,10 @@ named! {
         FailureAnsweredAtOnce: "failure-answered-at-once",
         /// A client takes a member that runs its query for a lost one.
         SlowQueryRepeated: "slow-query-repeated",
+        /// A member starts with its configured members, although the log has changed them.
+        OldListAfterRestart: "old-list-after-restart",
+        /// A candidate needs only a majority of the members that it proposes.
+        BallotWithoutOldMajority: "ballot-without-old-majority",
     }
 }
 
@@ -137,6 +141,7 @@ impl InjectedBug {
             Self::HandOverUndrained => rules.drain_before_hand_over = false,
             Self::ReadUnconfirmed => rules.confirm_leadership_for_reads = false,
             Self::LeadsWithoutQuorum => rules.l4_step_down = false,
+            Self::BallotWithoutOldMajority => rules.majority_of_known_memberships = false,
             _ => {}
         }
         rules

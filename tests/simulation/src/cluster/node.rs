@@ -67,6 +67,8 @@ pub(super) struct CoreView {
     pub(super) starts: u64,
     /// Whether the module has installed a snapshot in its last start.
     pub(super) has_joined: bool,
+    /// The members that it counts for its quorums, as a set of bits.
+    pub(super) voters: u32,
     pub(super) counters: Counters,
 }
 
@@ -88,6 +90,7 @@ impl Default for CoreView {
             state_differs: false,
             starts: 0,
             has_joined: false,
+            voters: 0,
             counters: Counters::default(),
         }
     }
@@ -143,6 +146,7 @@ fn observer(
             state_differs: core.health().stall == StallCause::StateDiffers,
             starts: joins.starts,
             has_joined: module.has_joined_from_snapshot(),
+            voters: core.status().voters().iter().map(|id| 1 << id.0).sum(),
             counters: core.counters(),
         };
     }
@@ -353,7 +357,9 @@ pub(super) fn leader_timeout() -> Nanos {
 }
 
 fn node_config(plan: &Plan, member: usize, ports: &Ports) -> Result<Config, String> {
-    let hosts = (0..plan.listed_member_count()).map(|it| plan.host_name(it)).collect();
+    let listed =
+        Some(plan.listed_member_count()).filter(|&listed| member < listed || !plan.resizes);
+    let hosts = (0..listed.unwrap_or(plan.members)).map(|it| plan.host_name(it)).collect();
     let mut config = config_for(plan, member, hosts, plan.machines.contains_key(&member))?;
     config.driver.encryption = plan.encryption(&format!("member-{member}"), ports.seed);
     Ok(config)

@@ -49,6 +49,8 @@ pub struct Plan {
     /// Number of members in the list with which consensus modules start. The list has the members
     /// with the lowest ids. `None`: it has all members.
     pub(super) listed_member_count: Option<usize>,
+    /// Whether an operator changes the members while the cluster runs: see [`super::resizes`].
+    pub(super) resizes: bool,
     /// Whether the list of members has host names instead of addresses.
     pub(super) has_names: bool,
     /// By member: the number of its host, if its first machine was replaced.
@@ -146,6 +148,7 @@ impl Plan {
         Self {
             members,
             listed_member_count: None,
+            resizes: false,
             has_names: false,
             machines: BTreeMap::new(),
             has_secret: false,

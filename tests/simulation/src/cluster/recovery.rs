@@ -18,8 +18,8 @@ use super::node::{CoreView, leader_timeout};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecoveryQuorum {
     of_all: usize,
-    /// The term of the last leader and the length of its list, which begins with member 0.
-    last_election: Option<(i64, usize)>,
+    /// The term of the last leader, and its voters as a set of bits.
+    last_election: Option<(i64, u32)>,
 }
 
 impl RecoveryQuorum {
@@ -27,18 +27,19 @@ impl RecoveryQuorum {
         Self { of_all, last_election: None }
     }
 
-    pub(super) fn observe(&mut self, view: &CoreView, listed: usize) {
+    pub(super) fn observe(&mut self, view: &CoreView) {
         let has_won = ElectionState::LeaderLogReplication..=ElectionState::LeaderReady;
         if view.is_leading || has_won.contains(&view.election) {
-            self.last_election = self.last_election.max(Some((view.term, listed)));
+            self.last_election = self.last_election.max(Some((view.term, view.voters)));
         }
     }
 
     /// `recovered` has an item for each member.
-    fn is_reached(self, recovered: impl Iterator<Item = bool> + Clone) -> bool {
-        let among = |listed| recovered.clone().take(listed).filter(|it| *it).count();
-        among(usize::MAX) >= self.of_all
-            && self.last_election.is_none_or(|(_, listed)| among(listed) > listed / 2)
+    fn is_reached(self, recovered: impl Iterator<Item = bool>) -> bool {
+        let recovered: u32 = (0..).zip(recovered).map(|(member, it)| u32::from(it) << member).sum();
+        let is_majority = |voters: u32| (recovered & voters).count_ones() > voters.count_ones() / 2;
+        recovered.count_ones() as usize >= self.of_all
+            && self.last_election.is_none_or(|(_, voters)| is_majority(voters))
     }
 }
 

@@ -71,8 +71,12 @@ impl SimulationRun {
         }
         let mut maxima: Vec<i64> = self.members.iter().map(|it| it.purges.snapshot_max).collect();
         maxima.sort_unstable_by(|left, right| right.cmp(left));
-        let quorum_snapshot = maxima[self.plan.listed_member_count() / 2];
         for (member, view) in self.checker.views().into_iter().enumerate() {
+            // A purge may have begun under the voters before the last change.
+            let voters = self.checker.settled_voters.as_ref().map(|_| view.voters.count_ones());
+            let fewest = voters.map(|count| count.saturating_sub(1) as usize);
+            let quorum_snapshot =
+                maxima[fewest.unwrap_or_else(|| self.plan.listed_member_count()) / 2];
             let period = (self.members[member].start_count, view.counters.elections);
             let is_checked = view.is_election_closed() && !self.checker.is_corrupt(member);
             let start = is_checked.then(|| records::log_start(&disks[member])).flatten();

@@ -318,6 +318,7 @@ fn apply_feature(
 ) -> Option<()> {
     match name {
         "names" => plan.has_names = parse_yes_no(value)?,
+        "resizes" => plan.resizes = parse_yes_no(value)?,
         "secret" => plan.has_secret = parse_yes_no(value)?,
         "queries" => plan.has_queries = parse_yes_no(value)?,
         "idempotency-keys" => plan.has_idempotency_keys = parse_yes_no(value)?,
@@ -358,6 +359,7 @@ fn apply_feature(
 fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let switches = [
         ("names", plan.has_names),
+        ("resizes", plan.resizes),
         ("secret", plan.has_secret),
         ("queries", plan.has_queries),
         ("feed", plan.has_feed),

@@ -84,6 +84,7 @@ pub(super) struct SimulationRun {
     pub(super) member_baseline: Option<DriverResources>,
     /// When the next snapshot is due.
     next_snapshot: Nanos,
+    pub(super) next_resize: Nanos,
     /// When a snapshot was last requested.
     pub(super) last_snapshot: Nanos,
     /// The faults of all links, except for links that have faults of their own.
@@ -160,9 +161,8 @@ impl SimulationRun {
         let mut members: Vec<_> =
             hosts[..plan.members].iter().map(|&host| new_member(host)).collect();
         // Members outside of the initial member list start only once they are listed.
-        members[plan.listed_member_count()..]
-            .iter_mut()
-            .for_each(|member| member.start_at = Nanos::MAX);
+        let unlisted = members[plan.listed_member_count()..].iter_mut().filter(|_| !plan.resizes);
+        unlisted.for_each(|member| member.start_at = Nanos::MAX);
         let clients = (0..plan.client_hosts * plan.clients)
             .map(|index| ClientSlot::new(index % plan.client_hosts));
         let (oracle, votes) = (Arc::new(Mutex::new(new_oracle(scenario, &plan))), Arc::default());
@@ -194,6 +194,7 @@ impl SimulationRun {
             client_baselines: Vec::new(),
             member_baseline: None,
             next_snapshot: Nanos::from_secs(1),
+            next_resize: Nanos(0),
             last_snapshot: Nanos(0),
             links: LinkFaults::default(),
             lasting: LastingFaults::default(),
@@ -204,6 +205,7 @@ impl SimulationRun {
             resumes: false,
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
+        simulation.checker.settled_voters = simulation.plan.resizes.then(Default::default);
         simulation.add_backup(&mut rng);
         simulation.set_filter();
         simulation.start_client_drivers()?;
@@ -228,6 +230,7 @@ impl SimulationRun {
                 self.inject(event)?;
             }
             self.replace_due_disk();
+            self.resize_if_due();
             self.begin_due_release()?;
             self.request_snapshot_if_due();
         }
@@ -273,6 +276,7 @@ impl SimulationRun {
         }
         self.clients.iter_mut().for_each(|client| client.start_at = Nanos(0));
         self.backup.iter_mut().for_each(|backup| backup.start_at = Nanos(0));
+        self.add_all_members()?;
         if self.plan.has_queries {
             lock(&self.oracle).queries.silent_members = (0..self.members.len()).collect();
         }

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 const POLLS_MAX: usize = 100;
 
 /// The counters of one process of a member.
-struct MemberCounters {
+pub(super) struct MemberCounters {
     reader: CountersReader,
     is_running: bool,
 }
@@ -115,7 +115,7 @@ impl SimulationRun {
         }
     }
 
-    fn counters_of(&self, member: usize) -> Option<MemberCounters> {
+    pub(super) fn counters_of(&self, member: usize) -> Option<MemberCounters> {
         let reader = counters::open(&self.ports_of(member), DRIVER_DIRECTORY).ok()?;
         Some(MemberCounters { reader, is_running: true })
     }

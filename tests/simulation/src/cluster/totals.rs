@@ -37,6 +37,8 @@ totals! {
     leaders: "leaders",
     /// Lasting faults that began on a leader.
     sick_leaders: "lasting faults on a leader",
+    /// Elections that added or removed a member while the cluster ran.
+    member_changes: "changes of members",
     /// Transfers of leadership that an operator requested.
     requested_transfers: "transfers of leadership on request",
     /// Transfers of leadership by a leader that was shutting down.

@@ -204,7 +204,7 @@ impl SimulationRun {
 
     /// Puts all members into the list when faults end. Restarts them if the list changes.
     pub(super) fn restore_full_member_list(&mut self) {
-        if self.plan.listed_member_count() < self.members.len() {
+        if self.plan.listed_member_count() < self.members.len() && !self.plan.resizes {
             self.set_member_list(None);
             let mut rng = self.world.rng("all members are listed");
             let members = 0..self.members.len();
@@ -215,7 +215,7 @@ impl SimulationRun {
     /// Sets the list of members for all later starts: the first `listed` members, or all members
     /// for `None`. Stores the list in the plan of the run. If a member has its own options, also
     /// stores the list in these options.
-    fn set_member_list(&mut self, listed: Option<usize>) {
+    pub(super) fn set_member_list(&mut self, listed: Option<usize>) {
         let options = self.members.iter_mut().filter_map(|member| member.options.as_mut());
         std::iter::once(&mut self.plan)
             .chain(options)

@@ -60,6 +60,13 @@ impl Votes {
         }
     }
 
+    /// The members that have voted for a candidate in a term, as a set of bits.
+    pub(super) fn voters_for(&self, candidate: usize, term: i64) -> u32 {
+        let votes =
+            self.candidates.iter().filter(|it| (it.0.1, *it.1 as usize) == (term, candidate));
+        votes.map(|((voter, _), _)| 1 << voter).sum()
+    }
+
     /// Removes the votes of a member that lost its disk, in all terms, because the member no longer
     /// knows them.
     pub(super) fn forget(&mut self, member: usize) {

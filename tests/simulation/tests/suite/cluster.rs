@@ -41,6 +41,19 @@ fn no_acknowledged_message_is_lost_and_none_is_executed_twice() {
 }
 
 #[test]
+fn members_come_and_go_under_faults_without_a_lost_message() {
+    let mut totals = Totals::default();
+    for seed in 1..=4 {
+        let scenario = Scenario::draw(seed).with_resizes().shortened(20, &[]);
+        match run_scenario(&scenario, InjectedBug::None) {
+            Ok(outcome) => totals += outcome.totals,
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+    assert!(totals.member_changes >= 4 * 3, "{}", totals.member_changes);
+}
+
+#[test]
 fn each_scenario_that_has_failed_once_passes() {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/failures")).unwrap();
     let paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();

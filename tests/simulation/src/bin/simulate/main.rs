@@ -83,6 +83,9 @@ struct ClusterTest {
     /// Let the service emit events, and a client consume them, in every seed.
     #[arg(long)]
     feeds: bool,
+    /// Let an operator add and remove members all the time, under faults that lose no disk.
+    #[arg(long)]
+    resizes: bool,
 }
 
 /// Parses a value of `--with`. Only user events and lasting faults have a separate schedule for
@@ -216,6 +219,7 @@ impl ClusterTest {
         scenario.only_invariant.clone_from(&self.only);
         let scenario = if self.purges { scenario.with_purges() } else { scenario };
         let scenario = if self.feeds { scenario.with_feed() } else { scenario };
+        let scenario = if self.resizes { scenario.with_resizes() } else { scenario };
         let scenario = self.short.iter().fold(scenario, |it, time| it.shortened(*time, &self.with));
         if self.only_lasting { scenario.with_only_lasting_faults() } else { scenario }
     }
@@ -231,6 +235,7 @@ impl ClusterTest {
         let file = self.scenario.as_ref().map(|it| format!(" --scenario {}", it.path));
         let options =
             file.unwrap_or_default() + &inject + &only + &with + only_lasting + purges + feeds;
+        let options = options + if self.resizes { " --resizes" } else { "" };
         let options = options + &self.short.map(|it| format!(" --short {it}")).unwrap_or_default();
         Sweep { only_invariant: self.only.clone(), ..self.seeds.sweep("cluster", &options) }
     }
