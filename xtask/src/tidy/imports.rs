@@ -38,7 +38,7 @@ const SIMULATED: [&str; 19] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 34] = [
+const CRATES: [Crate; 35] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -99,6 +99,7 @@ const CRATES: [Crate; 34] = [
             "order-book",
         ],
     },
+    Crate { name: "s3", layer: 7, imports: &[] },
     Crate {
         name: "coracle",
         layer: 7,
@@ -135,7 +136,7 @@ const CRATES: [Crate; 34] = [
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "bench", layer: 8, imports: &["coracle"] },
-    Crate { name: "cli", layer: 8, imports: &["coracle", "order-book", "bench"] },
+    Crate { name: "cli", layer: 8, imports: &["coracle", "order-book", "bench", "s3"] },
     Crate { name: "c", layer: 8, imports: &["connection"] },
     Crate { name: "python", layer: 8, imports: &["os", "connection"] },
     Crate { name: "chaos", layer: 8, imports: &["coracle", "order-book"] },
