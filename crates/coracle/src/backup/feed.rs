@@ -209,7 +209,7 @@ fn service_ids(own: &Holdings) -> BTreeSet<i32> {
 }
 
 /// The lists of a service's snapshots, the newest first, without those that cannot be read.
-fn lists(own: &Holdings, service_id: i32) -> impl Iterator<Item = FileList> {
+pub(super) fn lists(own: &Holdings, service_id: i32) -> impl Iterator<Item = FileList> {
     let mut entries = own.snapshots.clone();
     entries.retain(|it| it.service_id == service_id);
     entries.sort_by_key(|entry| entry.position);

@@ -24,7 +24,7 @@ pub(super) struct Scan {
     /// The damage before `end` that snapshots cover, each with the end of the entry before it.
     pub(super) covered: Vec<(i64, String)>,
     /// The unit of time stamps. A log that begins within a term does not name it.
-    unit: Option<TimeUnit>,
+    pub(super) unit: Option<TimeUnit>,
     /// Time stamp of the entry whose fragments are being read.
     time: Option<EpochNanos>,
 }
@@ -58,7 +58,14 @@ pub(super) fn scan_across_holes(
     found
 }
 
-fn scan(store: &Store, log: &Recording, from: Point, unit: Option<TimeUnit>, limit: Limit) -> Scan {
+/// Reads `log` from the frame at `from`, up to the limit or the first damage.
+pub(super) fn scan(
+    store: &Store,
+    log: &Recording,
+    from: Point,
+    unit: Option<TimeUnit>,
+    limit: Limit,
+) -> Scan {
     let (end, mut error) = match tools::end_with_holes(store, log) {
         Ok(end) => (end, None),
         Err(error) => (error.corrupt_at.unwrap_or(from.position), Some(error)),

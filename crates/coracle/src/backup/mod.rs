@@ -5,6 +5,9 @@
 //! [`BackupConfiguration`](crate::BackupConfiguration).
 
 mod feed;
+#[cfg(feature = "upload")]
+#[doc(hidden)]
+pub mod image;
 mod log_scan;
 mod repair;
 mod restore;
@@ -192,7 +195,7 @@ pub(crate) fn examine(
         .map_err(|error| CopyError::Unusable(error.to_string()))?;
     let store = store(files, &copy.archive);
     let mut checked = snapshots::check(
-        (&store, &copy.cluster),
+        (&store, &mut tables::TableCheck::new(&copy.cluster)),
         &recordings,
         &recording_log.snapshots(),
         log.start_position,

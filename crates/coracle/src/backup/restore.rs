@@ -103,6 +103,30 @@ pub fn restore(
     Ok(Restored { contents, is_changed })
 }
 
+/// Checks that [`restore`] may fill `target`, and keeps nodes from starting there until it has. For
+/// a caller that first has to fetch the copy.
+///
+/// # Errors
+/// See [`CopyError`].
+#[cfg(feature = "upload")]
+pub fn reserve(target: &Directories) -> Result<(), CopyError> {
+    // Only `restore` can tell whether a completed restore is the same one.
+    let record = fs::read_to_string(target.cluster.join(RESTORED_FILE_NAME)).unwrap_or_default();
+    if state_of(target, &record)? != TargetState::Empty {
+        return Ok(());
+    }
+    for directory in [&target.cluster, &target.archive] {
+        create_durable_directory(&OsFiles, directory).map_err(io_error(directory))?;
+    }
+    let lock = lock_with_retries(&OsFiles, &target.cluster.join(LOCK_FILE_NAME));
+    let _lock = lock.map_err(io_error(&target.cluster))?.ok_or_else(|| in_use(&target.cluster))?;
+    if state_of(target, &record)? == TargetState::Empty {
+        let marker = target.cluster.join(RESTORING_FILE_NAME);
+        begin(target, &marker, "").map_err(io_error(&target.cluster))?;
+    }
+    Ok(())
+}
+
 pub(super) fn in_use(directory: &Path) -> CopyError {
     CopyError::Refused(format!("{} is in use: stop its process first", directory.display()))
 }
@@ -156,7 +180,7 @@ fn state_of(target: &Directories, record: &str) -> Result<TargetState, CopyError
 }
 
 /// The names in a directory, without locks and without what a new file system has.
-fn own_names(directory: &Path) -> io::Result<Vec<String>> {
+pub(super) fn own_names(directory: &Path) -> io::Result<Vec<String>> {
     if !directory.try_exists()? {
         return Ok(Vec::new());
     }
@@ -236,8 +260,14 @@ fn is_needed(name: &str, contents: &Contents) -> bool {
         Some(Name::Segment(id, base)) if id == contents.log.id => base <= contents.end.position,
         Some(Name::Segment(id, _)) => contents.snapshot_recordings.contains(&RecordingId(id)),
         Some(_) => false,
-        None => !name.contains("-mark") && ![STOP_FILE_NAME, RESTORED_FILE_NAME].contains(&name),
+        None => is_state_file(name),
     }
+}
+
+/// Whether a file other than a segment describes the copy, and not the process of the backup.
+pub(super) fn is_state_file(name: &str) -> bool {
+    let is_of_process = name.contains("-mark") || name.starts_with("backup-upload.");
+    !is_of_process && ![STOP_FILE_NAME, RESTORED_FILE_NAME].contains(&name)
 }
 
 /// Ends the log at the point of the restore, and removes the recordings that were not copied.

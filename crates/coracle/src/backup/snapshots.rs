@@ -15,6 +15,7 @@ use super::{Point, Scope};
 /// Service id of the consensus module's part of a snapshot.
 const MODULE_SERVICE_ID: i32 = -1;
 
+#[derive(Clone)]
 pub(super) struct CheckedSnapshot {
     pub(super) tables: TableFiles,
     pub(super) point: Point,
@@ -39,7 +40,7 @@ impl CheckedSnapshot {
 /// Checks the snapshots from which the log continues, and returns them with the oldest first. For
 /// [`Scope::Start`], leaves out those before the newest intact one.
 pub(super) fn check(
-    (store, cluster): (&Store, &std::path::Path),
+    (store, table_check): (&Store, &mut TableCheck),
     recordings: &[Recording],
     entries: &[SnapshotEntry],
     log_start: i64,
@@ -49,7 +50,7 @@ pub(super) fn check(
         entries.iter().filter(|it| it.service_id == MODULE_SERVICE_ID).collect();
     modules.retain(|module| module.position.0 >= log_start);
     modules.sort_by_key(|module| module.position);
-    let (mut checked, mut table_check) = (Vec::new(), TableCheck::new(cluster));
+    let mut checked = Vec::new();
     for module in modules.into_iter().rev() {
         let parts =
             entries.iter().filter(|it| (it.term, it.position) == (module.term, module.position));

@@ -16,6 +16,7 @@ use super::restore::{cut_log, in_use, open_catalog};
 use super::{CopyError, Directories, find_log, io_error, read_catalog, read_recording_log, store};
 
 /// The recordings of a member or a copy.
+#[derive(Clone)]
 pub(super) struct Holdings {
     pub(super) store: Store,
     pub(super) log: Recording,
@@ -31,6 +32,14 @@ impl Holdings {
         let log = find_log(&recording_log, &recordings, place)?;
         let (terms, snapshots) = (recording_log.terms(), recording_log.snapshots());
         Ok(Self { store: store(files, &place.archive), log, terms, snapshots, recordings })
+    }
+
+    /// The same, with only the snapshots in these recordings.
+    #[cfg(feature = "upload")]
+    pub(super) fn with_snapshots(&self, ids: &[RecordingId]) -> Self {
+        let mut own = self.clone();
+        own.snapshots.retain(|entry| ids.contains(&entry.recording_id));
+        own
     }
 
     pub(super) fn recording(&self, id: RecordingId) -> Option<&Recording> {

@@ -1,7 +1,7 @@
 //! Checks the files of the tables on disk that snapshots name, and puts them into a member.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use archive::catalog::Recording;
 use archive::writer::Store;
@@ -18,14 +18,20 @@ use super::{CopyError, Directories, Repaired, io_error};
 pub(super) type TableFiles = BTreeSet<(i32, TableFile)>;
 
 /// Reads each file once, however many snapshots name it.
-pub(super) struct TableCheck<'a> {
-    cluster: &'a Path,
+pub(super) struct TableCheck {
+    cluster: PathBuf,
     results: BTreeMap<(i32, TableFile), Result<(), String>>,
 }
 
-impl<'a> TableCheck<'a> {
-    pub(super) const fn new(cluster: &'a Path) -> Self {
-        Self { cluster, results: BTreeMap::new() }
+impl TableCheck {
+    pub(super) fn new(cluster: &Path) -> Self {
+        Self { cluster: cluster.to_path_buf(), results: BTreeMap::new() }
+    }
+
+    /// The other files are read again when a snapshot names them.
+    #[cfg(feature = "upload")]
+    pub(super) fn forget_all_but(&mut self, intact: &TableFiles) {
+        self.results.retain(|file, _| intact.contains(file));
     }
 
     /// The error names a file that is missing or damaged.
