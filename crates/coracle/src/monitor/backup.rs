@@ -9,6 +9,7 @@ use wire::counters::table::backup as rows;
 use super::counters::Counters;
 use super::marks::{MarkFile, last_error};
 use super::status::BackupStatus;
+use super::upload::UploadStatus;
 
 /// A backup is not ready if its copy is older than this. An election takes less time.
 const AGE_MAX_MS: i64 = 10_000;
@@ -43,6 +44,7 @@ pub(super) fn read(counters: &Counters, mark: Option<&MarkFile>, now: Now) -> Op
         feed_missing_events: value(rows::FEED_MISSING.type_id),
         feed_lost_events: value(rows::FEED_LOST.type_id),
         damaged_recordings: value(rows::DAMAGED_RECORDINGS.type_id),
+        upload: mark.filter(|_| state.is_some()).and_then(|mark| UploadStatus::read(mark, now)),
     })
 }
 
@@ -64,7 +66,7 @@ pub(super) fn why_not_ready(backup: &BackupStatus) -> Option<String> {
         (true, Some(age @ AGE_MAX_MS..)) => {
             format!("the copy was last complete {} s ago", age / 1000)
         }
-        (true, _) => return None,
+        (true, _) => return backup.upload.as_ref()?.why_not_ready(),
     };
     let missing = backup.feed_missing_events.filter(|&count| count > 0);
     let problem =

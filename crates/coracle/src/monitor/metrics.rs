@@ -106,6 +106,17 @@ fn add_backup(metrics: &mut Metrics, backup: &BackupStatus) {
     if let Some(lag) = backup.lag_bytes {
         metrics.add("backup_lag_bytes", "Log that the source has, and the copy lacks.", &[], lag);
     }
+    if let Some(upload) = &backup.upload {
+        let help =
+            "Time since the store last had all of the log, or else since the backup started.";
+        metrics.add("backup_upload_age_seconds", help, &[], upload.age_ms as f64 / 1e3);
+        let help = "Bytes that the backup has put into the store since its start.";
+        metrics.add("backup_upload_bytes_total", help, &[], upload.sent_bytes);
+        let help = "Failures of uploads and of the retention.";
+        metrics.add("backup_upload_errors_total", help, &[], upload.error_count);
+        let help = "1 if the store has the whole log, or had it a short time ago.";
+        metrics.add("backup_upload_ready", help, &[], u8::from(upload.why_not_ready().is_none()));
+    }
 }
 
 fn add_driver(metrics: &mut Metrics, status: &Status, counters: &Counters, losses: &[LossRecord]) {
@@ -382,6 +393,7 @@ mod tests {
                 is_complete: Some(true),
                 age_ms: Some(0),
                 lag_bytes: Some(0),
+                upload: Some(Default::default()),
                 ..BackupStatus::default()
             }),
             stalls: vec![Stall { is_own: true, duration_ms: Some(0), ..Stall::default() }],

@@ -32,6 +32,7 @@ mod routes;
 mod sizes;
 mod status;
 mod streams;
+mod upload;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -57,6 +58,7 @@ pub use status::{
     Phase, Progress, ServiceState, ServiceStatus, Stall, Status, Summary, TableStatus,
 };
 pub use streams::{Stream, StreamKind, Subscriber, streams};
+pub use upload::UploadStatus;
 
 /// Logs the events of a place, and answers HTTP requests about it, until it is dropped.
 #[must_use = "the monitor ends when this value is dropped"]

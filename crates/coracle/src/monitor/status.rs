@@ -8,6 +8,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::upload::UploadStatus;
+
 /// The state of a driver, and of the archive and the member that use it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -249,6 +251,8 @@ pub struct BackupStatus {
     pub feed_lost_events: Option<i64>,
     /// Recordings of the copy that have a hole.
     pub damaged_recordings: Option<i64>,
+    /// `None` unless the backup runs, and keeps its copy in an object store too.
+    pub upload: Option<UploadStatus>,
 }
 
 /// The state of a member of a cluster.

@@ -1,6 +1,6 @@
 //! The text of `coracle describe` for a backup or a standby.
 
-use coracle::monitor::{BackupStatus, Place, Status};
+use coracle::monitor::{BackupStatus, Place, Status, UploadStatus};
 use coracle::runtime::utc::utc;
 
 use crate::Failure;
@@ -13,6 +13,7 @@ pub(super) fn description(place: &Place, status: &Status) -> Result<String, Fail
     let mut text = format!("backup     {}{}\n", backup.state, source.unwrap_or_default());
     if backup.is_running {
         text += &progress(&backup);
+        text.extend(backup.upload.as_ref().map(upload));
     }
     text += &(super::feed::describe(status) + &super::sizes::describe(status));
     text += &super::archive_description(status);
@@ -34,6 +35,21 @@ pub(super) fn description(place: &Place, status: &Status) -> Result<String, Fail
             &format!("{part}: {} times, last {last}: {}\n", error.count, output::printable(line));
     }
     Ok(text)
+}
+
+fn upload(status: &UploadStatus) -> String {
+    let position = status.position.map(|it| format!(", up to position {it}")).unwrap_or_default();
+    let complete = match status.complete_time_ms {
+        Some(time) => format!("complete as of {}, {} ms ago", utc(time), status.age_ms),
+        None => "not complete since the start".to_string(),
+    };
+    let mut text =
+        format!("upload     {}{position}, {complete}\n", output::printable(&status.address));
+    if let Some(error) = &status.last_error {
+        let (count, error) = (status.error_count, output::printable(error));
+        text += &format!("upload     {count} errors, the last one: {error}\n");
+    }
+    text
 }
 
 fn progress(backup: &BackupStatus) -> String {
