@@ -3,11 +3,17 @@
 
 mod repair;
 mod restore;
+#[cfg(feature = "s3")]
+mod s3;
+mod store_flags;
 mod time;
 mod verify;
+#[cfg(not(feature = "s3"))]
+mod without_s3;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use coracle::backup::Directories;
 use coracle::cluster::{cluster_backup, recording_log};
@@ -20,6 +26,9 @@ use coracle::{BackupConfiguration, BackupFlags, NodeOptions, os};
 use crate::Failure;
 use crate::run::properties::{self, PropertyFlags};
 use crate::terminal::output;
+use store_flags::{StoreFlags, UploadFlags};
+#[cfg(not(feature = "s3"))]
+use without_s3 as s3;
 
 /// A node can start from the directory of a backup: see docs/operating/restore.md. Give --members,
 /// --directory and --host, or property files as for Aeron's `ClusterBackup`: see
@@ -61,7 +70,8 @@ pub(crate) struct Arguments {
     /// is complete, durable and intact.
     #[arg(long)]
     once: bool,
-    /// With --once: give up if nothing can be copied from a leader for this many seconds.
+    /// With --once: give up if nothing can be copied from a leader, or to the store, for this many
+    /// seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 30, requires = "once")]
     timeout: u32,
     /// Serve metrics, health checks and a status page at HOST:PORT, or at a port on the loopback
@@ -70,6 +80,8 @@ pub(crate) struct Arguments {
     monitor: Option<ListenAddress>,
     #[command(flatten)]
     properties: PropertyFlags,
+    #[command(flatten)]
+    upload: UploadFlags,
 }
 
 #[derive(clap::Subcommand)]
@@ -82,6 +94,16 @@ enum Command {
     Restore(restore::Arguments),
     /// Close the holes of a stopped member, and put back files of its feed, from a copy.
     Repair(repair::Arguments),
+    /// Print the logs that have backups in S3, and the points to which they restore.
+    List {
+        /// s3://BUCKET/PREFIX.
+        address: String,
+        /// Print one JSON object instead of text.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        store: StoreFlags,
+    },
 }
 
 impl Arguments {
@@ -94,7 +116,7 @@ impl Arguments {
 #[derive(clap::Args)]
 struct CopySelector {
     /// Directory of the backup or standby, its cluster directory, or a standby's configuration file
-    /// (.toml).
+    /// (.toml). For `verify` and `restore`, also s3://BUCKET/PREFIX.
     #[arg(value_name = "COPY")]
     path: PathBuf,
     /// Directory of the copy's archive, if it is not `archive` beside the cluster directory.
@@ -107,6 +129,10 @@ struct CopySelector {
 
 impl CopySelector {
     fn find(&self) -> Result<Directories, Failure> {
+        if let Some(address) = store_flags::as_address(&self.path) {
+            let advice = "this command needs a directory, not an address";
+            return Err(format!("{address}: {advice}").into());
+        }
         let with_path = |error| format!("{}: {error}", self.path.display());
         let path = self.path.canonicalize().map_err(with_path)?;
         let mut directories = match path.join(recording_log::FILE_NAME).exists() {
@@ -133,7 +159,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(Command::Verify(arguments)) => return verify::run(arguments),
         Some(Command::Restore(arguments)) => return restore::run(arguments),
         Some(Command::Repair(arguments)) => return repair::run(arguments),
+        Some(Command::List { address, json, store }) => return s3::list(address, store, *json),
         None => {}
+    }
+    if arguments.upload.to.is_none() && arguments.upload.store.is_given() {
+        return Err("the flags for S3 need --to s3://BUCKET/PREFIX".into());
     }
     if arguments.properties.options {
         return properties::list(&BackupConfiguration::options());
@@ -149,26 +179,34 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let BackupConfiguration { mut config, backup, .. } = read;
     config.read_secrets(&os::read_only::read)?;
     let copy = Directories::new(backup.directory.clone(), config.archive.storage.directory.clone());
+    // A continuous backup repeats a failed upload after its interval.
+    let patience = Duration::from_secs(if arguments.once { arguments.timeout.into() } else { 0 });
+    let connect = |address| s3::Uploads::new(address, &arguments.upload, &copy, patience);
+    let uploads = arguments.upload.to.as_deref().map(connect).transpose()?;
     let stop = os::signal::termination()?;
     let _event_log = os::event_log::start(&config.events)?;
     let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
     os::permissions::follow_umask(&config.driver.directory.path, follows_umask);
     let _monitor = arguments.monitor.as_ref().map(|it| start_monitor(it, &config)).transpose()?;
-    let run = |damage: &[_]| run_agent(arguments, (config.clone(), backup.clone()), damage, &stop);
-    run(&[])?;
+    let run = |damage: &[_], uploads| {
+        run_agent(arguments, (config.clone(), backup.clone()), (damage, uploads), &stop)
+    };
     if arguments.once {
-        return verify::after_single_copy(&copy, run);
+        run(&[], None)?;
+        verify::after_single_copy(&copy, |damage| run(damage, None))?;
+        return uploads.map_or(Ok(()), |uploads| uploads.once(&stop));
     }
+    run(&[], uploads)?;
     output::report(format_args!("backup closed"));
     Ok(())
 }
 
 /// Runs the backup until it ends by itself, or a signal asks it to end. `damage` has the places
-/// that a single copy is to repair.
+/// that a single copy is to repair. `uploads` run beside the backup.
 fn run_agent(
     arguments: &Arguments,
     (config, backup): (Config, cluster_backup::Config),
-    damage: &[(i64, i64)],
+    (damage, uploads): (&[(i64, i64)], Option<s3::Uploads>),
     stop: &AtomicBool,
 ) -> Result<(), Failure> {
     // `true` means that the thread has sockets, so the idle strategy may block on them.
@@ -176,6 +214,7 @@ fn run_agent(
     let (ports, now) = (os::ports(None)?, os::clock::now());
     let directory = arguments.directory.as_ref().unwrap_or(&backup.directory).display();
     let started = format!("backup of {} in {directory}", backup.consensus_endpoints);
+    let place = Place::of_node(&config);
     let report = Box::new(|text: &str| output::report(format_args!("{text}")));
     let agent = if arguments.once {
         let timeout = Nanos::from_secs(arguments.timeout.into());
@@ -184,6 +223,8 @@ fn run_agent(
         node::backup::launch_with(config, backup, report, &ports, now)?
     };
     output::report(format_args!("{started}"));
+    // Only now does this process have the lock of the directory.
+    let _uploads = uploads.map(|uploads| uploads.start(place)).transpose()?;
     os::systemd::notify("READY=1");
     match os::thread::run(Box::new(agent), strategy, &*ports.network, stop) {
         // Acquire: pairs with the store of the signal handler.

@@ -12,4 +12,5 @@ mod machines;
 mod monitoring;
 mod new;
 mod replay;
+mod s3;
 mod secret;

@@ -7,7 +7,8 @@ use coracle::backup::{self, Limit};
 use coracle::runtime::EpochNanos;
 use coracle::runtime::files::Files;
 
-use super::{CopySelector, directories_of_node, time};
+use super::store_flags::DownloadFlags;
+use super::{CopySelector, directories_of_node, s3, time};
 use crate::Failure;
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output;
@@ -29,14 +30,19 @@ pub(super) struct Arguments {
     /// 2026-04-29T09:05:09+02:00, or milliseconds since 1970.
     #[arg(long, value_parser = time::parse, conflicts_with = "position")]
     time: Option<EpochNanos>,
+    #[command(flatten)]
+    download: DownloadFlags,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (copy, target) = (arguments.copy.find()?, directories_of_node(&arguments.target)?);
+    let target = directories_of_node(&arguments.target)?;
     let time = arguments.time.map(Limit::Time);
-    let limit = arguments.position.map(Limit::Position).or(time);
+    let limit = arguments.position.map(Limit::Position).or(time).unwrap_or(Limit::End);
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
-    let restored = backup::restore(&files, &copy, &target, limit.unwrap_or(Limit::End))?;
+    let restored = match arguments.download.address(&arguments.copy.path)? {
+        Some(address) => s3::restore(address, &arguments.download, &target, limit)?,
+        None => backup::restore(&files, &arguments.copy.find()?, &target, limit)?,
+    };
     for damage in &restored.contents.snapshot_damage {
         output::report(format_args!("left out the {}", output::printable(damage)));
     }

@@ -10,7 +10,8 @@ use coracle::runtime::files::{Files, SyncKind};
 use coracle::runtime::utc::utc;
 use serde_json::{Value, json};
 
-use super::CopySelector;
+use super::store_flags::DownloadFlags;
+use super::{CopySelector, s3};
 use crate::Failure;
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output::{self, NegativeResult, Report, printable};
@@ -29,11 +30,16 @@ pub(super) struct Arguments {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    download: DownloadFlags,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let copy = arguments.copy.find()?;
-    let (json, text, is_ok) = match read(&copy) {
+    let result = match arguments.download.address(&arguments.copy.path)? {
+        Some(address) => s3::verify(address, &arguments.download)?,
+        None => read(&arguments.copy.find()?),
+    };
+    let (json, text, is_ok) = match result {
         Ok(contents) => (to_json(&contents), to_text(&contents), is_intact(&contents)),
         Err(CopyError::Unusable(cause)) => {
             let text = format!("the copy would not restore: {}", printable(&cause));
