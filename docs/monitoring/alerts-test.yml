@@ -80,6 +80,23 @@ tests:
           - {labels: '{alertname="CoracleBackupOld", instance="refused"}', value: 1}
           - {labels: '{alertname="CoracleBackupOld", instance="never"}', value: 1}
           - {labels: '{alertname="CoracleBackupBehind", instance="slow"}', value: 1}
+  - name: uploads that stay old or keep failing raise alerts, and a short outage does not
+    interval: 1m
+    input_series:
+      - series: coracle_backup_upload_ready{instance="down"}
+        values: 0x40
+      - series: coracle_backup_upload_errors_total{instance="retention"}
+        values: 0x4 1x9 2x9 3x9 4x9
+      - series: coracle_backup_upload_ready{instance="outage"}
+        values: 1x9 0x4 1x25
+      - series: coracle_backup_upload_errors_total{instance="outage"}
+        values: 0x9 6+6x4 30x25
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="CoracleUploadOld", instance="down"}', value: 1}
+          - {labels: '{alertname="CoracleUploadFailing", instance="retention"}', value: 1}
   - name: an outbox that is half full raises one alert for all members, until it is emptied
     interval: 1m
     input_series:

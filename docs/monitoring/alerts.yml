@@ -120,6 +120,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The backup {{ $labels.instance }} copies the log too slowly"
+      - alert: CoracleUploadOld
+        expr: coracle_backup_upload_ready == 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store of the backup {{ $labels.instance }} lacks the newest part of the log"
+      - alert: CoracleUploadFailing
+        expr: increase(coracle_backup_upload_errors_total[15m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploads or the retention of the backup {{ $labels.instance }} keep failing"
       - alert: CoracleStatesDiffer
         expr: coracle_member_state_mismatches_total > 0
         labels: {severity: critical}
