@@ -1,6 +1,7 @@
 //! `coracle keys`: makes and changes the keys of a cluster (docs/operating/keys.md).
 
 mod directory;
+mod helm;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -65,6 +66,16 @@ enum Command {
     },
     /// End a rotation, once all parties have their new files: distrust the old authority.
     Retire,
+    /// Issue the keys that the Helm chart lacks, and write its keys to helm.yaml. The other
+    /// commands then keep that file up to date.
+    Helm {
+        /// Number of members to which the cluster can grow.
+        #[arg(long, value_name = "COUNT", default_value_t = helm::MEMBERS_DEFAULT)]
+        #[arg(value_parser = clap::value_parser!(u8).range(1..))]
+        members: u8,
+        #[command(flatten)]
+        validity: Validity,
+    },
     /// List the newest key of each name, or the key in a file.
     List {
         file: Option<PathBuf>,
@@ -105,6 +116,12 @@ pub(crate) fn create_all(path: &Path, members: u8) -> Result<(), Failure> {
     KeyDirectory::create(path)?.issue(identities, now_s() + 365 * DAY_S).map(drop)
 }
 
+/// Adds what `coracle keys helm` adds, for a project.
+pub(crate) fn add_for_helm(path: &Path) -> Result<(), Failure> {
+    let identities = helm::identities(helm::MEMBERS_DEFAULT)?;
+    KeyDirectory::open(path)?.issue_for_helm(identities, now_s() + 365 * DAY_S).map(drop)
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let open = || KeyDirectory::open(&arguments.directory);
     let expiry = |validity: &Validity| now_s() + validity.valid_for;
@@ -121,6 +138,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::Issue { name, role, validity } => (
             open()?.issue(vec![Identity::new(*role, name)?], expiry(validity))?,
             "Give the file to its holder as key_file.",
+        ),
+        Command::Helm { members, validity } => (
+            open()?.issue_for_helm(helm::identities(*members)?, expiry(validity))?,
+            "Keep the file as secret as the keys.",
         ),
         Command::Renew { names, validity } => (
             renew(&mut open()?, names, expiry(validity))?,

@@ -104,3 +104,34 @@ fn doctor_warns_a_month_before_a_key_expires() {
         assert_eq!(text.contains("coracle keys renew"), is_due, "{text}");
     }
 }
+
+#[test]
+fn the_values_for_helm_follow_the_keys_of_pods_and_have_no_others() {
+    let office = Office::new("helm");
+    let member = office.read("member-0.key");
+    office.run("keys issue alice --role operator").unwrap();
+    office.run("keys helm --members 4").unwrap();
+    assert_eq!(office.read("member-0.key"), member);
+    let names = ["backup", "gateway", "member-0", "member-1", "member-2", "member-3", "operator"];
+    for command in ["helm --members 1", "renew member-1", "revoke alice", "rotate", "retire"] {
+        assert!(office.run(&format!("keys {command}")).unwrap().contains("helm.yaml: 7 keys"));
+        let line = |name| {
+            let text = serde_json::Value::from(office.read(&format!("{name}.key")));
+            format!("    {name}.key: {text}\n")
+        };
+        let files = format!("  files:\n{}", names.map(line).concat());
+        assert!(office.read("helm.yaml").ends_with(&files), "{command}");
+    }
+    let mode = fs::metadata(office.0.join("keys/helm.yaml")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o077, 0);
+}
+
+#[test]
+fn keys_for_helm_replace_a_revoked_key_but_none_of_another_role() {
+    let office = Office::new("helm-roles");
+    office.run("keys issue gateway --role client").unwrap();
+    assert!(office.run("keys helm").unwrap_err().contains("exists: revoke it"));
+    assert!(!office.0.join("keys/helm.yaml").exists());
+    office.run("keys revoke gateway").unwrap();
+    assert!(office.run("keys helm").unwrap().contains("gateway.key: gateway, until"));
+}

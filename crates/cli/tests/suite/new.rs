@@ -83,6 +83,7 @@ fn invalid_arguments_create_nothing_and_an_existing_project_is_kept() {
         (&[".."], "expected a lower-case letter"),
         (&["coracle"], "a package of that name"),
         (&["other", "--git", "host:coracle"], "expected a URL"),
+        (&["other", "--image", "a b"], "expected a name such as"),
         (&["other", "--path", "."], "expected Coracle's repository"),
         (&["other", "--packages", "."], "expected a file made by `cargo package`"),
     ] {
@@ -112,6 +113,33 @@ fn a_project_from_packages_vendors_the_crates_that_it_needs() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(String::from_utf8(output.stdout).unwrap().contains("ledger/vendor/coracle-wire-"));
     assert_eq!(std::fs::read_dir(directory.0.join("ledger/vendor")).unwrap().count(), 3);
+}
+
+#[test]
+fn the_package_of_the_program_is_a_workspace_of_its_own() {
+    let directory = Directory::new("program");
+    directory.write_package("coracle", "\n[features]\ntestkit = []\n");
+    let library = format!("\n[dependencies.coracle]\nversion = \"{VERSION}\"\n");
+    let book = library.replace("coracle", "book") + "package = \"coracle-order-book\"\n";
+    directory.write_package("coracle-cli", &(library + &book));
+    directory.write_package("coracle-order-book", "");
+    directory.run(&["ledger", "--packages", "."]).unwrap();
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(directory.0.join(format!("ledger/vendor/coracle-cli-{VERSION}")));
+    let output = cargo.args(["tree", "--offline"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let manifest = std::fs::read_to_string(directory.0.join("ledger/Cargo.toml")).unwrap();
+    assert!(!manifest.contains("order-book"));
+}
+
+#[test]
+fn the_files_for_deployment_have_names_that_kubernetes_accepts() {
+    let directory = Directory::new("names");
+    directory.run(&["my_ledger_"]).unwrap();
+    let read = |name| std::fs::read_to_string(directory.0.join("my_ledger_").join(name)).unwrap();
+    assert!(read("values.yaml").contains("image: \"my-ledger:0.1.0\""));
+    assert!(read("README.md").contains("helm upgrade --install my-ledger ./chart"));
+    assert!(read("keys/helm.yaml").contains("member-4.key"));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use coracle::runtime::files::{FileLock, lock_with_retries};
 use coracle::runtime::identity::Identity;
 use coracle::security::{Authority, FILE_LENGTH_MAX, KeyFile};
 
+use super::helm;
 use crate::Failure;
 
 /// It has no extension, so that `*.key` does not copy it.
@@ -84,15 +85,23 @@ impl KeyDirectory {
         self.store(&files)
     }
 
+    /// Issues those of these keys that have no usable file, and writes the values for the chart.
+    pub(super) fn issue_for_helm(
+        &mut self,
+        mut identities: Vec<Identity>,
+        expiry_s: i64,
+    ) -> Result<String, Failure> {
+        identities.retain(|it| self.usable_file(it).is_none());
+        let has_values = self.path.join(helm::FILE_NAME).exists();
+        let issued = self.issue(identities, expiry_s)?;
+        Ok(if has_values { issued } else { issued + &self.store_helm_values()? })
+    }
+
     /// Brings the files of all keys up to date. Returns a line for each.
     pub(super) fn refresh(&self) -> Result<String, Failure> {
         let (mut files, mut missing) = (Vec::new(), String::new());
         for key in super::newest(self).iter().filter(|it| !it.is_revoked) {
-            let file = read_key(&self.path_of(&key.identity)).ok();
-            match file
-                .filter(|it| it.key().identity == key.identity)
-                .and_then(|it| self.authority.refresh(&it))
-            {
+            match self.usable_file(&key.identity) {
                 Some(file) => files.push(file),
                 None => {
                     let name = key.identity.name();
@@ -103,6 +112,12 @@ impl KeyDirectory {
             }
         }
         Ok(self.store(&files)? + &missing)
+    }
+
+    /// The key of this name with the present authorities and revocations.
+    fn usable_file(&self, identity: &Identity) -> Option<KeyFile> {
+        let file = read_key(&self.path_of(identity)).ok();
+        file.filter(|it| it.key().identity == *identity).and_then(|it| self.authority.refresh(&it))
     }
 
     fn path_of(&self, identity: &Identity) -> PathBuf {
@@ -122,7 +137,19 @@ impl KeyDirectory {
                 key.expiry_text()
             ))
         });
-        lines.collect()
+        let lines = lines.collect::<Result<String, Failure>>()?;
+        let has_values = self.path.join(helm::FILE_NAME).exists();
+        Ok(if has_values { lines + &self.store_helm_values()? } else { lines })
+    }
+
+    /// Returns a line for the file.
+    fn store_helm_values(&self) -> Result<String, Failure> {
+        let keys = super::newest(self).into_iter().filter(|it| helm::is_for_pod(&it.identity));
+        let files: Vec<_> = keys.filter_map(|it| self.usable_file(&it.identity)).collect();
+        let path = self.path.join(helm::FILE_NAME);
+        self.replace(&path, &helm::values(&files)).map_err(at(&path))?;
+        let (path, count) = (path.display(), files.len());
+        Ok(format!("{path}: {count} keys, for `helm upgrade --values {path}`\n"))
     }
 
     fn replace(&self, path: &Path, text: &str) -> io::Result<()> {

@@ -4,30 +4,63 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The version of this program. The packages must have the same version, because the project
 /// templates are written for that version.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Unpacks the package `coracle` and the `coracle-*` packages that it depends on. Reads them from
-/// the directory `packages`, and writes them to `project/vendor`. Returns the section of Cargo.toml
-/// that makes Cargo use the unpacked copies.
+/// The package of the program `coracle`, which only the Dockerfile needs.
+const PROGRAM: &str = "coracle-cli";
+
+/// Unpacks the package `coracle`, that of the program if it is there, and the `coracle-*` packages
+/// that they depend on. Reads them from the directory `packages`, and writes them to
+/// `project/vendor`. Returns the section of Cargo.toml that makes Cargo use the unpacked copies.
 pub(super) fn unpack(packages: &Path, project: &Path) -> Result<String, String> {
     let vendor = project.join("vendor");
     fs::create_dir(&vendor).map_err(|error| format!("{}: {error}", vendor.display()))?;
-    let (mut unpacked, mut missing) = (BTreeSet::new(), vec!["coracle".to_string()]);
+    let library = unpack_with_dependencies(packages, "coracle", &vendor)?;
+    if missing_program(packages).is_none() {
+        let mut names = unpack_with_dependencies(packages, PROGRAM, &vendor)?;
+        names.remove(PROGRAM);
+        // The program imports `coracle` under its full name, so that name was not found.
+        names.extend(library.iter().cloned());
+        // The program is a workspace of its own, so that the project does not build it.
+        let path = vendor.join(format!("{PROGRAM}-{VERSION}/Cargo.toml"));
+        let more = format!("\n[workspace]\n{}", patches(&names, ".."));
+        let appended = fs::read_to_string(&path).and_then(|text| fs::write(&path, text + &more));
+        appended.map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    Ok(patches(&library, "vendor"))
+}
+
+/// The file of the program's package, if it does not exist.
+pub(super) fn missing_program(packages: &Path) -> Option<PathBuf> {
+    Some(packages.join(format!("{PROGRAM}-{VERSION}.crate"))).filter(|path| !path.exists())
+}
+
+/// Returns the names of the packages.
+fn unpack_with_dependencies(
+    packages: &Path,
+    first: &str,
+    vendor: &Path,
+) -> Result<BTreeSet<String>, String> {
+    let (mut unpacked, mut missing) = (BTreeSet::new(), vec![first.to_string()]);
     while let Some(name) = missing.pop() {
         if unpacked.insert(name.clone()) {
-            missing.extend(coracle_dependencies(&unpack_one(packages, &name, &vendor)?));
+            missing.extend(coracle_dependencies(&unpack_one(packages, &name, vendor)?));
         }
     }
+    Ok(unpacked)
+}
+
+fn patches(names: &BTreeSet<String>, directory: &str) -> String {
     let mut section = "\n[patch.crates-io]\n".to_string();
-    for name in unpacked {
-        let _ = writeln!(section, "{name} = {{ path = \"vendor/{name}-{VERSION}\" }}");
+    for name in names {
+        let _ = writeln!(section, "{name} = {{ path = \"{directory}/{name}-{VERSION}\" }}");
     }
-    Ok(section)
+    section
 }
 
 /// Returns the manifest of the package.
