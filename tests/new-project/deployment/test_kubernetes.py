@@ -349,8 +349,22 @@ def test_resizing_stops_no_pod_if_members_cannot_be_removed(release: Release) ->
     for member in members[1:]:
         member.running().signal(signal.SIGCONT)
     assert release.kubectl("get", "statefulset/ledger", "-ojsonpath={.spec.replicas}") == "3"
+    # The job may have removed a member after a failed probe had restarted the stopped ones.
+    release.upgrade("replicas=3")
+    release.kubectl("wait", "job/ledger-grow-3", "--for=condition=Complete", "--timeout=120s")
     release.await_members(3)
     assert [release.member(it) for it in range(3)] == members
+
+
+def test_resizing_by_kubectl_changes_no_member_and_helm_takes_over_again(release: Release) -> None:
+    release.install()
+    release.kubectl("scale", "statefulset/ledger", "--replicas=4")
+    assert release.result("ledger-3")[0] == 1
+    release.kubectl("scale", "statefulset/ledger", "--replicas=3")
+    release.await_members(3)
+    assert "conflict" in release.failed_upgrade("--set=replicas=4")
+    release.helm("upgrade", "ledger", "./chart", *VALUES, "--force-conflicts", "--set=replicas=4")
+    release.await_members(4)
 
 
 def test_resizing_works_from_renderings_as_under_argo_cd(release: Release) -> None:
