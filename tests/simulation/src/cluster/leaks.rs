@@ -22,6 +22,8 @@ const RETENTION_GROWTH: usize = 3;
 /// Extra growth that is allowed if clients send queries. After the first query, consensus module
 /// and service keep a stream in each direction. The shop has such streams of its own.
 const QUERY_GROWTH: usize = 2;
+/// From the first change of members on, there is one counter of this type for each member.
+const MEMBER_PART: i32 = 923;
 
 /// Counters and log buffers that a driver has at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,6 +116,9 @@ impl SimulationRun {
         let mut maxima = DriverResources::default();
         for member in 0..self.members.len() {
             maxima.keep_maximum(&self.member_resources(member));
+        }
+        if self.plan.resizes {
+            maxima.labels_by_type.insert(MEMBER_PART, vec![String::new(); self.members.len()]);
         }
         self.member_baseline = Some(maxima);
     }
