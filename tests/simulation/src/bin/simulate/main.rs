@@ -175,6 +175,9 @@ fn run_transport(seeds: &Seeds, inject: Option<TransportBug>) -> ExitCode {
     report::print(results, seeds.trace, expectation)
 }
 
+/// Like [`cluster::TOTALS_PER_SEED_MIN`], for `--resizes`.
+const RESIZES_MIN: [(&str, u64); 2] = [("changes of members", 3), ("messages acknowledged", 200)];
+
 fn run_cluster(test: &ClusterTest) -> ExitCode {
     let injected = test.inject.unwrap_or_default();
     if let Some(seed) = test.show {
@@ -189,7 +192,7 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
         let seed = test.seeds.seed.unwrap_or(file.scenario.seed);
         return scenarios::run_one(&test.draw(seed), injected, test.story);
     }
-    let results = sweep::run(&test.sweep(), |seed| {
+    let mut results = sweep::run(&test.sweep(), |seed| {
         let scenario = test.draw(seed);
         let outcome = cluster::run_scenario(&scenario, injected)
             .map_err(|failure| scenarios::describe_failure(&failure, test.story))?;
@@ -204,6 +207,11 @@ fn run_cluster(test: &ClusterTest) -> ExitCode {
     }
     let expectation = match test.inject {
         Some(_) => Expectation::Failure,
+        None if test.resizes => {
+            // These seeds leave many kinds of faults out.
+            results.totals.retain(|(name, count)| *count > 0 || *name == RESIZES_MIN[0].0);
+            Expectation::NoFailure(&RESIZES_MIN)
+        }
         None => Expectation::NoFailure(&cluster::TOTALS_PER_SEED_MIN),
     };
     report::print(results, test.seeds.trace, expectation)
