@@ -79,6 +79,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
 }
 
+fn is_unresolved(error: &Failure) -> bool {
+    error.to_string().contains("no member has an address")
+}
+
 fn part_of(members: &[(MemberId, Part)], id: MemberId) -> Part {
     members.iter().find(|it| it.0 == id).map_or(Part::Unlisted, |it| it.1)
 }
@@ -101,6 +105,19 @@ fn resize(members: &[(MemberId, Part)], count: i32) -> Option<MemberChange> {
 }
 
 impl Target {
+    /// The names of members that are about to start may have no address before `deadline`.
+    fn open(&self, deadline: Nanos) -> Result<Place<'_>, Failure> {
+        loop {
+            match Place::open(&self.member, &self.remote) {
+                Err(error) if is_unresolved(&error) && os::clock::now_mono() < deadline => {
+                    output::report(format_args!("{error}"));
+                    os::thread::sleep(REPEAT_INTERVAL);
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Requests the changes that `next` returns. If `is_patient`, waits for obstacles that may
     /// pass, such as a new member that does not run yet.
     fn change(
@@ -109,7 +126,7 @@ impl Target {
         next: impl Fn(&[(MemberId, Part)]) -> Option<MemberChange>,
     ) -> Result<(), Failure> {
         let deadline = os::clock::now_mono() + Nanos::from_secs(self.wait.into());
-        let mut place = Place::open(&self.member, &self.remote)?;
+        let mut place = self.open(if is_patient { deadline } else { Nanos(0) })?;
         let (mut requested, mut is_accepted, mut obstacle) = (None, false, String::new());
         loop {
             let now = os::clock::now_mono();
