@@ -121,8 +121,8 @@ const RECOVERY_TIME_MAX: Nanos = Nanos::from_secs(30);
 
 /// Pairs of an event's name and its minimum count per seed, as an average over many seeds. Lower
 /// averages mean that the runs do too little to find bugs. Events with the minimum 0 need not
-/// occur: members repair a damaged log, and give up a part of it only in a rare kind of join. Members
-/// change only in [`Scenario::with_resizes`].
+/// occur: members repair a damaged log, and give up a part of it only in a rare kind of join.
+/// Members change only in [`Scenario::with_resizes`].
 pub const TOTALS_PER_SEED_MIN: [(&str, u64); 5] = [
     ("changes of members", 0),
     ("leaders", 2),
