@@ -4,10 +4,11 @@
 //! file is overwritten in place, which also repairs the trees that have it open. A crash in there
 //! changes no byte that was right.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::Nanos;
 use crate::files::{Files, SyncKind, create_durable_directory, read_exact_at, write_all_at};
@@ -96,19 +97,16 @@ pub(super) fn read(files: &dyn Files, folder: &Path, name: TableFile) -> io::Res
     Ok(Stored { bytes, error })
 }
 
-/// Adds the files of a version that have these indexes.
-pub(super) fn add(
-    files: &dyn Files,
-    folder: &Path,
-    version: &dyn Version,
-    indexes: &[usize],
-) -> io::Result<()> {
+/// For each file: a version that has it, and its index there.
+pub(super) type NewFiles = BTreeMap<TableFile, (Arc<dyn Version>, usize)>;
+
+/// Takes the files of all tables at once, so that the folder is synced only once for a snapshot.
+pub(super) fn add(files: &dyn Files, folder: &Path, new_files: &NewFiles) -> io::Result<()> {
     create_durable_directory(files, folder)?;
     let new = folder.join(NEW_NAME);
-    for &index in indexes {
-        let name = version.manifest().files[index];
+    for (&name, (version, index)) in new_files {
         unless_missing(files.remove(&new))?;
-        unless_missing(version.link(index, &new))?
+        unless_missing(version.link(*index, &new))?
             .ok_or_else(|| tables::damaged("a file of an open table is gone"))?;
         let file = files.open(&new)?;
         tables::check(&*file, name, || _ = files.pause(PIECE_PAUSE))?;

@@ -19,6 +19,7 @@ use super::{Stored, Task, Wanted};
 use crate::tables::Version;
 use crate::{Nanos, Now, Ports, Work};
 use fetch::Fetch;
+use folder::NewFiles;
 pub use folder::{check_table_file, copy_table_file};
 
 /// The folder is listed this often, and a millisecond later for each file.
@@ -232,6 +233,17 @@ impl Shelf {
         self.lacks(file) && (!self.damaged.contains(file) || self.is_lost(file))
     }
 
+    fn new_files(&self) -> NewFiles {
+        let mut new = NewFiles::new();
+        for version in &self.offered {
+            let files = version.manifest().files.iter().enumerate();
+            for (index, file) in files.filter(|it| self.is_addable(it.1)) {
+                new.entry(*file).or_insert_with(|| (Arc::clone(version), index));
+            }
+        }
+        new
+    }
+
     fn on_done(&mut self, done: Done, errors: &mut Vec<String>) -> io::Result<()> {
         let present = self.present.get_or_insert_default();
         match done {
@@ -271,7 +283,10 @@ impl Shelf {
     }
 
     fn begin_task(&mut self, now: Nanos) -> Option<Task<Done>> {
-        if now >= self.next_sweep {
+        // A snapshot may be waiting for new files, and all clients with it. They are only links, so
+        // they need not wait for a deletion unless the disk has refused them.
+        let new = self.new_files();
+        if now >= self.next_sweep && (new.is_empty() || self.failure.is_some()) {
             return Some(self.sweep(now));
         }
         let present = self.present.as_ref()?;
@@ -284,16 +299,10 @@ impl Shelf {
                 Ok(Done::Copied(file, folder::put_together(files, &folder, file, copies)))
             }));
         }
-        for version in &self.offered {
-            let files = version.manifest().files.iter().copied().enumerate();
-            let (indexes, new): (Vec<_>, Vec<_>) =
-                files.filter(|it| self.is_addable(&it.1)).unzip();
-            if !new.is_empty() {
-                let version = Arc::clone(version);
-                return Some(self.disk.change(move |files, folder| {
-                    Ok(Done::Added(new, folder::add(files, &folder, &*version, &indexes)))
-                }));
-            }
+        if !new.is_empty() {
+            return Some(self.disk.change(move |files, folder| {
+                Ok(Done::Added(new.keys().copied().collect(), folder::add(files, &folder, &new)))
+            }));
         }
         let (due, last) = self.next_scrub;
         let mut later = present.range((Bound::Excluded(last), Bound::Unbounded)).chain(present);
