@@ -40,11 +40,12 @@ pub(crate) struct Status {
 
 impl Status {
     /// The status of a member that copies or loads the snapshot at `position`, to join from it.
-    pub(crate) const fn of_joiner(member: MemberId, position: Position, bytes_copied: i64) -> Self {
+    /// The others take any change of `copied` for progress.
+    pub(crate) const fn of_joiner(member: MemberId, position: Position, copied: i64) -> Self {
         Self {
             member,
             term: None,
-            applied: Position(bytes_copied),
+            applied: Position(copied),
             recorded: position,
             newest: None,
             wants_status: false,
@@ -120,7 +121,7 @@ impl Status {
 
 /// The last status of each other member.
 #[derive(Debug, Default)]
-pub(super) struct Statuses {
+pub(crate) struct Statuses {
     members: BTreeMap<MemberId, Received>,
 }
 
@@ -133,7 +134,7 @@ struct Received {
 }
 
 impl Statuses {
-    pub(super) fn insert(&mut self, status: Status, now: Nanos) {
+    pub(crate) fn insert(&mut self, status: Status, now: Nanos) {
         let positions = |status: &Status| (status.recorded, status.applied, status.is_of_joiner());
         let earlier = self.members.get(&status.member);
         let unchanged = earlier.filter(|it| positions(&it.status) == positions(&status));
@@ -160,7 +161,7 @@ impl Statuses {
     /// The positions from which other members are about to copy the log. A member that joins also
     /// needs the snapshot at its position. Ignores members that make no progress, and positions
     /// before `floor`: these members need a newer snapshot.
-    pub(super) fn needed(&self, floor: Position, now: Nanos) -> Vec<Position> {
+    pub(crate) fn needed(&self, floor: Position, now: Nanos) -> Vec<Position> {
         let is_progressing = |it: &&Received| {
             let (lifetime, timeout) = match it.status.is_of_joiner() {
                 true => (JOINER_LIFETIME, JOINER_PROGRESS_TIMEOUT),

@@ -19,6 +19,7 @@ use super::{
 use crate::features::{Feature, Member, Rows};
 use crate::log::archive::LogArchive;
 use crate::member::injected_bugs::storage_rules;
+use crate::transport::services::containers::Containers;
 
 /// How long the log may stay behind the leader's without growing, before the leader's archive is
 /// asked where its log begins.
@@ -269,6 +270,10 @@ impl Feature for Join {
             (self.leader, self.log_end) = (None, None);
         }
         self.progress.publish(&member.handle);
+        if self.progress.phase == JoinPhase::Installed && !is_started {
+            let cluster_id = member.settings.cluster_id;
+            self.progress.files_copied = Containers::copied_files(&member.handle, cluster_id);
+        }
         let own_id = member.settings.own.id;
         member.facts.joiner_status = self.progress.status(own_id, !is_started, now.mono);
         member.facts.is_joining = self.is_copying();

@@ -45,6 +45,8 @@ pub(crate) struct Progress {
     pub(crate) bytes_total: i64,
     pub(crate) position: Position,
     pub(crate) source: MemberId,
+    /// The files of tables, which the services copy after the installation. That can take hours.
+    pub(crate) files_copied: i64,
     counters: Option<CounterSet>,
     next_status: Nanos,
     /// The values at the last status, and since when they have not changed.
@@ -60,6 +62,7 @@ impl Progress {
             bytes_total: 0,
             position: Position(0),
             source: MemberId(-1),
+            files_copied: 0,
             counters: None,
             next_status: Nanos(0),
             unchanged: None,
@@ -101,7 +104,8 @@ impl Progress {
             JoinPhase::Installed => is_starting,
             _ => self.position > Position(0) && now < since + STANDSTILL_TIME_MAX,
         };
-        is_joining.then(|| Status::of_joiner(member, self.position, self.bytes_copied))
+        let copied = self.bytes_copied + self.files_copied;
+        is_joining.then(|| Status::of_joiner(member, self.position, copied))
     }
 
     /// Sends that status at intervals. For a module that is starting: a running one sends it in
@@ -129,6 +133,7 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::features::retention::status::Statuses;
 
     fn asks_to_keep(progress: &mut Progress, seconds: i64) -> bool {
         progress.status(MemberId(1), true, Nanos::from_secs(seconds)).is_some()
@@ -149,5 +154,17 @@ mod tests {
         }
         progress.phase = JoinPhase::Installed;
         assert!(asks_to_keep(&mut progress, 60) && asks_to_keep(&mut progress, 200));
+    }
+
+    #[test]
+    fn the_others_keep_the_snapshot_for_as_long_as_files_of_tables_arrive() {
+        let (mut progress, mut statuses) = (Progress::new(0), Statuses::default());
+        (progress.phase, progress.position) = (JoinPhase::Installed, Position(64));
+        for minute in 0..70 {
+            let now = Nanos::from_secs(60 * minute);
+            progress.files_copied = minute.min(60);
+            statuses.insert(progress.status(MemberId(1), true, now).unwrap(), now);
+            assert_eq!(statuses.needed(Position(0), now).is_empty(), minute >= 65, "{minute}");
+        }
     }
 }

@@ -2,8 +2,10 @@
 //! nothing before its service has loaded the snapshot.
 
 use client::Handle;
+use memory::counters::CounterRecord;
 use wire::counters::CounterId;
-use wire::counters::table::service::ERRORS;
+use wire::counters::table::CounterRow;
+use wire::counters::table::service::{COPIED_FILES, ERRORS};
 
 /// The containers that were connected to the driver at one time.
 #[derive(Default)]
@@ -17,18 +19,32 @@ pub(crate) struct Containers {
 
 impl Containers {
     pub(crate) fn find(handle: &Handle, cluster_id: i32) -> Self {
-        let (all, mut containers) = (handle.counters(), Self::default());
-        let ids = all.ids().filter(|&id| all.type_id(id) == Some(ERRORS.type_id));
-        let records = ids.filter_map(|id| all.record(id));
-        for record in records.filter(|it| it.key.starts_with(&cluster_id.to_le_bytes())) {
+        let mut containers = Self::default();
+        for record in records(handle, ERRORS, cluster_id) {
             containers.counters.push((record.id, record.registration_id));
             containers.has_errors |= record.value > 0;
         }
         containers
     }
 
+    /// How many files of tables the containers have got from other members.
+    pub(crate) fn copied_files(handle: &Handle, cluster_id: i32) -> i64 {
+        records(handle, COPIED_FILES, cluster_id).map(|it| it.value).sum()
+    }
+
     pub(crate) fn have_ended(&self, handle: &Handle) -> bool {
         let all = handle.counters();
         !self.counters.iter().any(|&(id, registration_id)| all.is_registered(id, registration_id))
     }
+}
+
+fn records(
+    handle: &Handle,
+    row: &CounterRow,
+    cluster_id: i32,
+) -> impl Iterator<Item = CounterRecord> {
+    let all = handle.counters();
+    let ids = all.ids().filter(move |&id| all.type_id(id) == Some(row.type_id));
+    let records = ids.filter_map(move |id| all.record(id));
+    records.filter(move |it| it.key.starts_with(&cluster_id.to_le_bytes()))
 }
