@@ -210,6 +210,9 @@ impl Conductor {
         done += self.catalog_sync.do_work(&mut self.catalog).map_err(|error| {
             Halt::Failed(format!("catalog cannot be synced: {error}{}", self.describe_disk()))
         })?;
+        if let Some(error) = self.catalog_sync.compaction_error.take() {
+            self.log_error(&error.to_string(), now);
+        }
         self.update_counters();
         let deadline =
             self.mark_file.beat(now).min(self.step_scrub(now)).min(self.retry_stops(now));

@@ -27,7 +27,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use runtime::files::{File, Files};
@@ -100,7 +100,12 @@ struct Entry {
 
 /// The catalog of an archive.
 pub struct Catalog {
+    files: Arc<dyn Files>,
+    directory: PathBuf,
     file: WalFile,
+    successor: Option<compact::Successor>,
+    /// Whether a successor has taken the place of the file since it was opened.
+    was_renamed: bool,
     capacity: u64,
     next_recording_id: i64,
     /// Offset in the file at which the next new entry begins.
@@ -175,7 +180,11 @@ impl Catalog {
         }
         let bytes = file.content()?;
         let mut catalog = Self {
+            files: Arc::clone(files),
+            directory: directory.to_path_buf(),
             file,
+            successor: None,
+            was_renamed: false,
             capacity: capacity.max(bytes.len() as u64),
             next_recording_id: 0,
             end: HEADER_LENGTH as u64,
@@ -333,8 +342,9 @@ impl Catalog {
     /// # Errors
     /// An I/O error. The changes may not be durable.
     pub fn settle(&mut self) -> io::Result<()> {
-        self.is_unsynced = false;
-        self.file.settle()
+        (self.is_unsynced, self.successor) = (false, None);
+        self.file.settle()?;
+        if self.was_renamed { self.files.sync_directory(&self.directory) } else { Ok(()) }
     }
 
     /// Whether the catalog has changed since the last call, or since [`Catalog::settle`]. If so,
@@ -555,6 +565,7 @@ impl Catalog {
         let at = offset as usize;
         content.splice(at..at + old_length, self.encode_entry(recording, frame_length)?);
         content.resize(capacity as usize, 0);
+        self.successor = None;
         self.file.replace(&content)?;
         (self.capacity, self.is_unsynced) = (capacity, true);
         self.end += growth;
