@@ -6,7 +6,7 @@ use wire::time::Nanos;
 use super::{Election, canvass, leader};
 use crate::context::Context;
 use crate::context::digest::DigestWriter;
-use crate::context::waits::Wait;
+use crate::context::waits::{Wait, is_due};
 use crate::election::leadership::Role;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::input::Input;
@@ -21,6 +21,8 @@ pub(crate) struct CandidateBallot {
     /// Another candidate requested votes in a lower term, so it had not received this member's
     /// request.
     is_request_missed: bool,
+    /// When the request was last repeated.
+    repeated_at: Option<Nanos>,
 }
 
 /// This member has voted for another member, and waits until that member leads.
@@ -77,16 +79,21 @@ pub(crate) fn become_candidate(ctx: &mut Context) -> Election {
         member.vote = Some((term, true));
     }
     ctx.leadership.role = Role::Candidate;
-    let (log_leadership_term_id, log_position) = ctx.own_log();
-    ctx.send_all(&PeerMessage::RequestVote(RequestVote {
-        log_leadership_term_id,
-        log_position,
-        candidate_term_id: term,
-        candidate_member_id: own,
-    }));
+    ctx.send_all(&own_request(ctx));
     Election::CandidateBallot(CandidateBallot {
         timer: BallotTimer::new(ctx),
         is_request_missed: false,
+        repeated_at: None,
+    })
+}
+
+fn own_request(ctx: &Context) -> PeerMessage {
+    let (log_leadership_term_id, log_position) = ctx.own_log();
+    PeerMessage::RequestVote(RequestVote {
+        log_leadership_term_id,
+        log_position,
+        candidate_term_id: ctx.votes.candidate(),
+        candidate_member_id: ctx.id(),
     })
 }
 
@@ -252,8 +259,10 @@ impl CandidateBallot {
                     let counts = answer.vote
                         || log <= ctx.own_log()
                         || ctx.may_veto(log, answer.candidate_term_id);
+                    // A voter refuses a repeated request, which does not take back its vote.
+                    let voted = Some((answer.candidate_term_id, true));
                     let member = ctx.members.get_mut(answer.follower_member_id);
-                    if let Some(member) = member.filter(|_| counts) {
+                    if let Some(member) = member.filter(|it| counts && it.vote != voted) {
                         member.vote = Some((answer.candidate_term_id, answer.vote));
                     }
                 }
@@ -262,6 +271,15 @@ impl CandidateBallot {
             Input::Peer(PeerMessage::RequestVote(m)) => {
                 self.is_request_missed |= m.candidate_term_id < ctx.votes.candidate();
                 on_request(ctx, m).unwrap_or(Election::CandidateBallot(self))
+            }
+            // A late message has made the sender follow this member in an earlier term.
+            Input::Peer(PeerMessage::AppendPosition(m)) => {
+                let now = ctx.mono();
+                let member = ctx.members.get_mut(m.follower_member_id);
+                if let Some(member) = member.filter(|it| it.reported_log.is_some()) {
+                    member.last_report_at = Some(now);
+                }
+                Election::CandidateBallot(self)
             }
             _ if announces_leader_of(input, ctx.votes.candidate()) => canvass::resume(ctx, input),
             _ => {
@@ -291,14 +309,35 @@ impl CandidateBallot {
             return self.win(ctx);
         }
         // A ballot also ends after the configured timeout if it cannot be won, or if another
-        // candidate missed the request for votes: the request is sent only once per ballot.
+        // candidate missed the request for votes.
         let is_lost = is_due && (self.is_request_missed || ctx.members.is_ballot_lost(term));
         // A vote against this member needs no sync, so on slow disks it comes long before others.
         let is_open = ctx.waits.are_votes_slow() && ctx.members.may_get_quorum(term, quorum);
         if (!is_lost || is_open) && !self.timer.has_elapsed(ctx, longest) {
+            if is_due && !is_lost {
+                self.repeat_request(ctx);
+            }
             return Election::CandidateBallot(self);
         }
         canvass::enter(ctx)
+    }
+
+    /// Asks the members again that go on reporting instead of voting. Messages to an unreachable
+    /// member are dropped, so once it is back, all would wait for the end of a ballot that has
+    /// grown. A member whose vote was dropped refuses the second request, which ends the ballot.
+    fn repeat_request(&mut self, ctx: &mut Context) {
+        let (now, interval) = (ctx.mono(), ctx.wait(Wait::UnanimousVotes));
+        if !is_due(self.repeated_at, interval, now) {
+            return;
+        }
+        self.repeated_at = Some(now);
+        let (request, own) = (own_request(ctx), ctx.own_log());
+        for member in ctx.members.with_guests() {
+            let reports = !is_due(member.last_report_at, interval, now);
+            if reports && member.vote.is_none() && ctx.members.would_vote(member, own) {
+                ctx.out.send(member.id, request.clone());
+            }
+        }
     }
 
     fn win(self, ctx: &mut Context) -> Election {

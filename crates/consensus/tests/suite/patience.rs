@@ -7,7 +7,7 @@
 #![allow(clippy::unwrap_used)] // Helpers of tests.
 
 use crate::bench::{
-    Bench, ONE, TWO, at, canvass, commit, new_leadership_term, request, term, vote,
+    Bench, ONE, TWO, append, at, canvass, commit, new_leadership_term, request, term, vote,
 };
 use consensus::{
     ArchiveInput, ElectionState, Input, LeadershipTermId, MemberId, PeerAction, PeerMessage,
@@ -210,6 +210,60 @@ fn a_ballot_ends_after_the_configured_time_if_a_candidate_missed_its_request() {
     assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
     bench.tick(2);
     assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+}
+
+/// The members that are asked for their votes in `term` when `ms` have passed.
+fn asked_after(bench: &mut Bench, ms: i64, term: LeadershipTermId) -> Vec<MemberId> {
+    bench.tick(ms);
+    let asked = bench.peers().into_iter().filter_map(|action| match action {
+        PeerAction::Send { to, message: PeerMessage::RequestVote(m) } => {
+            assert_eq!(m.candidate_term_id, term);
+            Some(to)
+        }
+        _ => None,
+    });
+    asked.collect()
+}
+
+#[test]
+fn a_member_that_reports_instead_of_voting_is_asked_again() {
+    for report in [canvass(ONE, -1, 0), append(ONE, term(0), 0)] {
+        let mut bench = after_failed_ballots();
+        let term = become_candidate(&mut bench);
+        // A silent member may be syncing its vote.
+        assert_eq!(asked_after(&mut bench, 1_500, term), []);
+        bench.tick(500);
+        bench.receive(report);
+        assert_eq!(asked_after(&mut bench, 499, term), []);
+        assert_eq!(asked_after(&mut bench, 1, term), [ONE]);
+        bench.receive(vote(ONE, term));
+        assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    }
+}
+
+#[test]
+fn nobody_is_asked_in_the_term_of_another_candidate() {
+    let mut bench = Bench::of_three(&[(0, 0)], 64, -1);
+    for _ in 0..2 {
+        become_candidate(&mut bench);
+        bench.tick(10_000);
+    }
+    let own = become_candidate(&mut bench);
+    bench.tick(500);
+    bench.receive(request(ONE, own.0 + 1, -1, 0));
+    bench.receive(canvass(TWO, -1, 0));
+    assert_eq!(asked_after(&mut bench, 500, own), []);
+}
+
+#[test]
+fn the_refusal_of_a_repeated_request_takes_no_vote_back() {
+    let mut bench = after_failed_ballots();
+    let term = become_candidate(&mut bench);
+    let PeerMessage::Vote(granted) = vote(ONE, term) else { unreachable!() };
+    bench.receive(PeerMessage::Vote(granted));
+    bench.receive(PeerMessage::Vote(Vote { vote: false, ..granted }));
+    bench.tick(1_000);
+    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
 }
 
 #[test]
