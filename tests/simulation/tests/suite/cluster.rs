@@ -54,6 +54,7 @@ fn members_come_and_go_under_faults_without_a_lost_message() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn each_scenario_that_has_failed_once_passes() {
     let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/failures")).unwrap();
     let paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();
@@ -92,6 +93,7 @@ fn first_violation_in(scenario: &str, bug: InjectedBug, first_seed: u64) -> Stri
 /// A member that forgets its vote may vote for two candidates in a term (I-12). Then the term may
 /// have two leaders (I-1).
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_vote_that_is_not_saved_is_found() {
     let faults = (1..=40).map(|number| {
         let kind = ["mend", "chain", "mend", "outage"][number % 4];
@@ -106,6 +108,7 @@ fn a_vote_that_is_not_saved_is_found() {
 
 /// A purge that the snapshots of a quorum do not cover violates I-30.
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_purge_without_a_quorum_is_found() {
     let kinds = [FaultKind::DistantFollower, FaultKind::FailSnapshot];
     let draw = |seed| Scenario::draw_with(seed, &kinds).with_purges();
@@ -117,6 +120,7 @@ fn a_purge_without_a_quorum_is_found() {
 /// In the member's own archive, the recording ids of another archive name other snapshots (I-15) or
 /// no recording (I-17). A standby that has copied such a snapshot ends (I-33).
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_copied_snapshot_with_foreign_recording_ids_is_found() {
     let violation = first_violation(InjectedBug::CopyWithForeignIds, 8);
     assert!(["I-15", "I-17", "I-33"].iter().any(|id| violation.starts_with(id)), "{violation}");
@@ -125,6 +129,7 @@ fn a_copied_snapshot_with_foreign_recording_ids_is_found() {
 /// A leader that commits more than it has recorded violates I-5 or I-6: a committed entry must be
 /// on most disks, and no member may commit beyond its recorded log.
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_commit_beyond_the_recording_is_found() {
     let violation = first_violation(InjectedBug::CommitBeyondRecorded, 2);
     assert!(violation.starts_with("I-5") || violation.starts_with("I-6"), "{violation}");
@@ -132,6 +137,7 @@ fn a_commit_beyond_the_recording_is_found() {
 
 /// A member that has joined from a snapshot must have the records of all terms (I-17).
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_join_without_the_older_terms_is_found() {
     let violation = first_violation(InjectedBug::JoinWithoutOlderTerms, 10);
     assert!(violation.starts_with("I-17") && violation.contains("terms before"), "{violation}");
@@ -139,6 +145,7 @@ fn a_join_without_the_older_terms_is_found() {
 
 /// A leader that hands over before its whole log is committed violates I-35.
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_hand_over_before_the_log_is_committed_is_found() {
     let violation = first_violation(InjectedBug::HandOverUndrained, 2);
     assert!(violation.starts_with("I-35"), "{violation}");
@@ -158,6 +165,7 @@ fn a_read_without_confirmation_is_found() {
 /// Without the rule that a lasting fault needs, answers stop (I-36), or a member with another state
 /// leads (I-39).
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_missing_rule_of_progress_is_found() {
     let cases = [
         (InjectedBug::LeadsWithoutRecording, FaultKind::HungSync, "I-36"),
@@ -186,6 +194,7 @@ fn a_member_with_a_slow_clock_gets_more_time_to_miss_its_shared_memory() {
 }
 
 #[test]
+#[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_cluster_with_a_corrupt_disk_is_not_reduced_to_two_members() {
     let changes_after = |fault: &str| {
         let text = format!(
