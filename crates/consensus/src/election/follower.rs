@@ -252,8 +252,8 @@ impl Follower {
         }
         self.last_message_at = now;
         ctx.leadership.last_update = now;
-        if matches!(self.step, Step::Following | Step::Recording) && !ctx.is_behind_leader() {
-            // The recording has everything that earlier messages reported.
+        if matches!(self.step, Step::Following | Step::Recording) && !ctx.expects_log() {
+            // The recording has everything that earlier messages reported, or that can arrive.
             self.last_progress = now;
         }
         ctx.leadership.on_commit_position(commit);
@@ -410,7 +410,7 @@ impl Follower {
     /// ahead. This member's driver then ignores its heartbeats, and never asks for what was lost.
     fn is_stuck(&self, ctx: &Context) -> bool {
         let timeout = ctx.wait(Wait::StuckRecording);
-        ctx.is_behind_leader() && self.last_progress + timeout <= ctx.mono() && !ctx.awaits_sync()
+        ctx.expects_log() && self.last_progress + timeout <= ctx.mono() && !ctx.awaits_sync()
     }
 
     /// Whether damage has made this member's log longer than that of an idle leader, and the others

@@ -303,11 +303,17 @@ impl Context {
         }
     }
 
-    /// Whether this member lacks a part of the leader's log. The commit position does not show that
+    /// Whether a part of the leader's log should arrive now. The commit position does not show that
     /// if the quorum needs this member.
-    pub(crate) fn is_behind_leader(&self) -> bool {
-        self.leadership.commit_position > self.log.recorded
-            || self.progress.measures.reception.duration > Nanos(0)
+    ///
+    /// Flow control lets no more arrive while this member's own readers wait: for the end of a
+    /// snapshot, or for the commit of what it has recorded. A new subscription would not help then.
+    pub(crate) fn expects_log(&self) -> bool {
+        let (commit, recorded) = (self.leadership.commit_position, self.log.recorded);
+        let is_needed = commit == recorded && self.progress.measures.reception.duration > Nanos(0);
+        let has_stopped_reading = self.control.state == ModuleState::Snapshot
+            && !self.control.follower_snapshot.has_begun();
+        (commit > recorded || is_needed) && !has_stopped_reading
     }
 
     /// Whether a part of the log has arrived, and waits for a slow disk. A new subscription would

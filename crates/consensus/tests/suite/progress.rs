@@ -7,8 +7,8 @@ use crate::bench::{
     Bench, ONE, TWO, append, at, canvass, commit, records, request, term, vote, votes,
 };
 use consensus::{
-    ArchiveInput, ElectionState, Input, KnownMemberships, LeadershipTermId, MemberId, Membership,
-    Observation, PeerMessage, Recovery, Timeouts, Vote,
+    ArchiveInput, ElectionState, Input, KnownMemberships, LeadershipTermId, LogEvent, MemberId,
+    Membership, Observation, PeerMessage, RecordingId, Recovery, Timeouts, Vote,
 };
 use wire::cluster::progress::{
     ABLE, GAVE_WAY, IN_SERVICE, MemberCondition, ProgressReport, Rank, StallCause,
@@ -453,6 +453,48 @@ fn a_follower_names_its_disk_or_the_link_by_whether_the_log_has_arrived() {
         }
         assert_eq!(bench.core.health().condition, MemberCondition::Stalled(cause));
     }
+}
+
+/// For how many milliseconds a follower stays with a leader whose log does not arrive, up to 5,000.
+fn time_without_log(bench: &mut Bench, committed: i64) -> i64 {
+    let leader = ProgressReport { leader_member_id: 1, log_position: 960, ..report(ONE) };
+    let start = bench.ms;
+    while bench.core.election_state() == ElectionState::Closed && bench.ms < start + 5000 {
+        bench.tick(50);
+        bench.receive(commit(ONE, 0, committed));
+        bench.core.on_progress_report(&leader, at(bench.ms));
+        bench.core.observe_progress(&Observation::default(), at(bench.ms));
+    }
+    bench.ms - start
+}
+
+#[test]
+fn a_follower_that_waits_for_the_commit_of_its_recording_keeps_its_subscription() {
+    let (mut bench, _) = follower_behind();
+    bench.core.handle(at(bench.ms), Input::Recorded(Position(192)));
+    assert_eq!(time_without_log(&mut bench, 96), 5000);
+    bench.receive(commit(ONE, 0, 192));
+    bench.core.handle(at(bench.ms), Input::Consumed(Position(192)));
+    // Now the quorum needs it, which two observations show.
+    assert_eq!(time_without_log(&mut bench, 192), 2100);
+}
+
+#[test]
+fn a_follower_keeps_its_subscription_during_a_snapshot_of_all_members() {
+    let ((mut bench, _), position) = (follower_behind(), Position(192));
+    bench.core.handle(at(bench.ms), Input::Recorded(position));
+    bench.receive(commit(ONE, 0, position.0));
+    let event = LogEvent::ClusterAction {
+        leadership_term_id: term(0),
+        log_position: position,
+        timestamp: 0,
+        action: 2,
+        flags: 0,
+    };
+    bench.core.handle(at(bench.ms), Input::Log { position, event });
+    assert_eq!(time_without_log(&mut bench, 288), 5000);
+    bench.on_archive(ArchiveInput::SnapshotTaken { recording_id: Some(RecordingId(8)) });
+    assert_eq!(time_without_log(&mut bench, 288), 2000, "the wait begins after the snapshot");
 }
 
 #[test]
