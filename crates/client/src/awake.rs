@@ -54,8 +54,9 @@ impl Awake {
     ) -> usize {
         self.listen();
         let (count, mut done) = (self.polled.len(), 0);
-        self.next = if self.next + 1 < count { self.next + 1 } else { 0 };
-        for turn in (self.next..count).chain(0..self.next) {
+        let first = if self.next < count { self.next } else { 0 };
+        self.next = first + 1;
+        for turn in (first..count).chain(0..first) {
             if done >= limit {
                 break;
             }
@@ -75,6 +76,11 @@ impl Awake {
             false
         });
         done
+    }
+
+    /// Lets the next poll begin with the image at `index`, if that is awake.
+    pub(crate) fn begin_next_poll_at(&mut self, index: usize) {
+        self.next = self.polled.iter().position(|it| it.0 == index).unwrap_or(self.next);
     }
 
     fn listen(&mut self) {

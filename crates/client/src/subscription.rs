@@ -132,6 +132,15 @@ impl Subscription {
         done
     }
 
+    /// Lets the next poll begin with the image that has this correlation id.
+    #[doc(hidden)]
+    pub fn begin_next_poll_at(&mut self, image: CorrelationId) {
+        if let Some(index) = self.images.iter().position(|it| it.image.correlation_id() == image) {
+            self.next = index;
+            self.awake.iter_mut().for_each(|awake| awake.begin_next_poll_at(index));
+        }
+    }
+
     /// Adds new images and removes closed ones, without polling.
     #[inline]
     pub fn update(&mut self) {

@@ -6,6 +6,7 @@
 //! be lost, and connects again once there is a leader.
 
 pub mod codec;
+mod turn;
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,7 @@ use wire::position::{SessionId, StreamId};
 use wire::uri::key;
 
 use codec::{FromClient, IngressError};
+use turn::Turn;
 
 use crate::options::channels;
 use crate::options::config::{ChannelsConfig, Settings};
@@ -82,6 +84,7 @@ struct Stream {
     /// id.
     assembler: FragmentAssembler,
     images: Vec<ClientImage>,
+    turn: Turn,
 }
 
 /// An image, and the address of its client.
@@ -161,7 +164,7 @@ impl Ingress {
     fn subscribe(&mut self, channel: String) {
         let state = State::Requested(self.handle.add_subscription(&channel, self.stream_id));
         let (assembler, images) = (FragmentAssembler::new(), Vec::new());
-        self.streams.push(Stream { channel, state, assembler, images });
+        self.streams.push(Stream { channel, state, assembler, images, turn: Turn::default() });
     }
 
     /// Closes all subscriptions. The sessions stay open, and the clients connect to the new leader.
@@ -227,23 +230,29 @@ impl Ingress {
         let (links, has_key) = (&mut self.links, self.has_key);
         for stream in &mut self.streams {
             let State::Open(subscription) = &mut stream.state else { continue };
-            let (assembler, images) = (&mut stream.assembler, &stream.images);
+            let (assembler, images, turn) =
+                (&mut stream.assembler, &stream.images, &mut stream.turn);
             // Successive messages often belong to the same session. Remembering the last session
             // saves a call of `link` for each of them.
             let mut linked = None;
-            count += subscription.poll_images(limit, |image, limit| {
+            count += subscription.poll_images(limit, |image, left| {
                 let own_id = has_key.then(|| image.session_id());
                 if has_key {
                     handler.begin_image(image.sender());
                 }
-                let count = image.controlled_poll(limit, |fragment| {
+                let mut awaits_log = false;
+                let count = image.controlled_poll(left, |fragment| {
                     // With another id, the fragment would become part of another's message.
                     if own_id.is_some_and(|id| id != fragment.session_id()) {
                         return Action::Continue;
                     }
                     assembler.on_fragment_controlled(fragment, |message| {
                         let outcome = match SessionMessageHeader::split(message.payload()) {
-                            Some((header, payload)) => handler.message(&header, payload),
+                            Some((header, payload)) => {
+                                let outcome = handler.message(&header, payload);
+                                awaits_log = outcome == IngressOutcome::Wait;
+                                outcome
+                            }
                             None => handle_other_message(message, handler, &mut on_error),
                         };
                         match outcome {
@@ -258,11 +267,18 @@ impl Ingress {
                         Action::Continue
                     })
                 });
+                // A poll may find nothing although a message waits, as at the end of a term.
+                if awaits_log || count == 0 && turn.is_of(image.correlation_id()) {
+                    turn.on_waiting(image.correlation_id(), count, limit);
+                }
                 if has_key && let Some(reason) = handler.end_image() {
                     reject(image, reason);
                 }
                 count
             });
+            if let Some(image) = turn.end_poll() {
+                subscription.begin_next_poll_at(image);
+            }
         }
         count
     }

@@ -3,7 +3,7 @@
 //! A frame has a header of 32 bytes, and its length is rounded up to a multiple of 32. So a short
 //! message takes 64 bytes of the log: the position is 64 after the first, and 128 after the second.
 
-use client::{Action, FragmentAssembler, ImageEvent, OfferError, Publication, Subscription};
+use client::{Action, FragmentAssembler, Image, ImageEvent, OfferError, Publication, Subscription};
 use wire::position::Position;
 
 use fixtures::client_fixture::{CHANNEL, Fixture, STREAM};
@@ -238,6 +238,26 @@ fn each_poll_begins_with_the_next_image() {
     let turns: Vec<_> = (0..4).map(|_| poll_texts(&mut subscription, 1).remove(0)).collect();
     assert!(turns == ["a", "b", "a", "b"] || turns == ["b", "a", "b", "a"], "{turns:?}");
     assert_eq!(poll_texts(&mut subscription, 10).len(), 2);
+}
+
+#[test]
+fn a_poll_begins_with_the_image_that_the_caller_has_named() {
+    let mut fixture = Fixture::new();
+    let mut subscription = fixture.subscription();
+    let mut publications = [fixture.exclusive_publication(), fixture.exclusive_publication()];
+    for (publication, text) in publications.iter_mut().zip(["a", "b"]) {
+        for _ in 0..3 {
+            publication.offer(text.as_bytes()).unwrap();
+        }
+    }
+    subscription.update();
+    let is_second = |it: &&mut Image| it.session_id() == publications[1].session_id();
+    let image = subscription.images_mut().find(is_second).unwrap().correlation_id();
+    for _ in 0..3 {
+        subscription.begin_next_poll_at(image);
+        assert_eq!(poll_texts(&mut subscription, 1), ["b"]);
+    }
+    assert_eq!(poll_texts(&mut subscription, 1), ["a"]);
 }
 
 /// The image events since the last call. Each has the correlation id of its image, and true if the
