@@ -225,16 +225,22 @@ fn a_block_can_be_offered_only_at_its_own_position() {
     assert_eq!(publication.position(), Position(128));
 }
 
-#[test]
-fn each_poll_begins_with_the_next_image() {
+/// A subscription with two images, which hold three messages "a" and three messages "b".
+fn two_images() -> (Fixture, [client::ExclusivePublication; 2], Subscription) {
     let mut fixture = Fixture::new();
-    let mut subscription = fixture.subscription();
+    let subscription = fixture.subscription();
     let mut publications = [fixture.exclusive_publication(), fixture.exclusive_publication()];
     for (publication, text) in publications.iter_mut().zip(["a", "b"]) {
         for _ in 0..3 {
             publication.offer(text.as_bytes()).unwrap();
         }
     }
+    (fixture, publications, subscription)
+}
+
+#[test]
+fn each_poll_begins_with_the_next_image() {
+    let (_fixture, _publications, mut subscription) = two_images();
     let turns: Vec<_> = (0..4).map(|_| poll_texts(&mut subscription, 1).remove(0)).collect();
     assert!(turns == ["a", "b", "a", "b"] || turns == ["b", "a", "b", "a"], "{turns:?}");
     assert_eq!(poll_texts(&mut subscription, 10).len(), 2);
@@ -242,14 +248,7 @@ fn each_poll_begins_with_the_next_image() {
 
 #[test]
 fn a_poll_begins_with_the_image_that_the_caller_has_named() {
-    let mut fixture = Fixture::new();
-    let mut subscription = fixture.subscription();
-    let mut publications = [fixture.exclusive_publication(), fixture.exclusive_publication()];
-    for (publication, text) in publications.iter_mut().zip(["a", "b"]) {
-        for _ in 0..3 {
-            publication.offer(text.as_bytes()).unwrap();
-        }
-    }
+    let (_fixture, publications, mut subscription) = two_images();
     subscription.update();
     let is_second = |it: &&mut Image| it.session_id() == publications[1].session_id();
     let image = subscription.images_mut().find(is_second).unwrap().correlation_id();
