@@ -24,7 +24,7 @@ use crate::interface::message::PeerMessage;
 use crate::log::loss::Loss;
 use crate::log::own_log::Log;
 use crate::log::term::TermTable;
-use crate::membership::member::{Member, Members};
+use crate::membership::member::{Member, Members, Replacement};
 use crate::membership::{Introduction, KnownMemberships, Membership, Seat};
 use crate::repair::Holes;
 
@@ -392,6 +392,7 @@ impl Members {
                 acknowledged_at: _,
                 newcomer_at: _,
                 introduction: _,
+                replacement,
                 catchup,
                 terminated: _,
             } = member;
@@ -401,6 +402,9 @@ impl Members {
             if *id == ctx.id() {
                 writer.word(-7);
                 continue;
+            }
+            if let Some(Replacement { old, new }) = replacement {
+                [-19, old.0, new.0].into_iter().for_each(|word| writer.word(word));
             }
             if matches!(election, Election::Leader(_)) {
                 // The catch-up request for which this leader already replays the log. If the member

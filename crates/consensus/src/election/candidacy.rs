@@ -17,7 +17,7 @@ use crate::context::waits::Wait;
 use crate::election::{Election, ElectionState};
 use crate::interface::action::Persist;
 use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::membership::member::Member;
+use crate::membership::member::{Member, Replacement};
 use crate::membership::{Incarnation, Introduction, KnownMemberships, Membership, Seat};
 
 /// Why no leader can be elected, as far as this member knows.
@@ -79,6 +79,10 @@ impl Context {
             // No proposal names the directory of a guest, so its vote is that of the latest one.
             member.vote = member.vote.filter(|_| !is_guest);
         }
+        let new = introduction.incarnation;
+        let seated = self.electorate.known.constraints().find_map(|it| it.incarnation_of(from));
+        member.replacement =
+            seated.filter(|it| !it.may_be(new)).map(|old| Replacement { old, new });
         if member.introduction.as_ref() != Some(introduction) {
             member.introduction = Some(introduction.clone());
         }
@@ -255,9 +259,9 @@ impl Context {
             }
             let reported =
                 member.introduction.as_ref().map(|introduction| introduction.incarnation);
-            let stored =
-                || constraints.iter().rev().find_map(|known| known.incarnation_of(member.id));
-            reported.or_else(stored).unwrap_or(Incarnation::UNKNOWN)
+            let stored = constraints.iter().rev().find_map(|known| known.incarnation_of(member.id));
+            let stored = stored.map(|seated| member.directory_after(seated));
+            reported.or(stored).unwrap_or(Incarnation::UNKNOWN)
         };
         let members = self.members.iter().map(|member| (member.id, incarnation(member)));
         Membership::new(term, Some(self.id()), members)

@@ -128,6 +128,7 @@ impl Consensus {
     pub fn forget_member(&mut self, id: MemberId) {
         if let Some(member) = self.ctx.members.get_mut(id) {
             (member.reported_log, member.vote, member.introduction) = (None, None, None);
+            member.replacement = None;
         }
     }
 

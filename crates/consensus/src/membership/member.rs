@@ -9,7 +9,7 @@ use wire::time::Nanos;
 
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::message::CatchupPosition;
-use crate::membership::{Introduction, Membership};
+use crate::membership::{Incarnation, Introduction, Membership};
 
 /// The last reports that the local member has received from one member. Fields described with "as
 /// the leader" are used only while the local member leads.
@@ -39,11 +39,21 @@ pub(crate) struct Member {
     /// The last introduction that it sent: the incarnation of its cluster directory, and the
     /// memberships that it knows.
     pub(crate) introduction: Option<Introduction>,
+    /// Set if its last introduction had another directory than the one known of it. This outlives
+    /// the introduction, because the election that admits the member does not wait for its report.
+    pub(crate) replacement: Option<Replacement>,
     /// As the leader: the member's catch-up request, while the log is being replayed to that
     /// member.
     pub(crate) catchup: Option<CatchupPosition>,
     /// As the leader that terminates the cluster: the member has acknowledged the termination.
     pub(crate) terminated: bool,
+}
+
+/// A member has reported the directory `new`, while its seat named `old`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Replacement {
+    pub(crate) old: Incarnation,
+    pub(crate) new: Incarnation,
 }
 
 impl Member {
@@ -58,9 +68,15 @@ impl Member {
             acknowledged_at: None,
             newcomer_at: None,
             introduction: None,
+            replacement: None,
             catchup: None,
             terminated: false,
         }
+    }
+
+    /// The directory that has replaced `seated`, as far as the member has reported; else `seated`.
+    pub(crate) fn directory_after(&self, seated: Incarnation) -> Incarnation {
+        self.replacement.filter(|it| it.old == seated).map_or(seated, |it| it.new)
     }
 
     /// The membership that the member proposes as a candidate, or with which it leads. `None` if it

@@ -3,12 +3,12 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)] // Helpers of tests.
 
-use crate::bench::{Bench, canvass, request, term, votes};
+use crate::bench::{Bench, ONE, TWO, canvass, request, term, votes};
 use crate::world::node::Disk;
 use crate::world::{Faults, World};
 use consensus::{
-    ElectionState, Incarnation, Introduction, KnownMemberships, MemberId, Membership, Recovery,
-    Rules, Seat,
+    ArchiveInput, ElectionState, Incarnation, Introduction, KnownMemberships, MemberId, Membership,
+    Recovery, Rules, Seat,
 };
 
 /// Number of nodes in the simulation. Not all of them are members.
@@ -300,4 +300,42 @@ fn a_restored_candidate_does_not_store_the_membership_of_an_old_directory() {
     bench.tick(1_000);
     assert_eq!(bench.core.election_state(), ElectionState::Canvass);
     assert_eq!(bench.core.introduction().known, KnownMemberships::default());
+}
+
+/// Member 0 leads three members whose directories have the incarnation 5. Member 2 introduces
+/// itself with each of `reported`. Then member 0 stands in an election in which it hears only
+/// member 1. Returns the directory that it proposes for member 2.
+fn proposal_after(reported: &[i64]) -> Option<Incarnation> {
+    let seat = |id| Seat { member: MemberId(id), incarnation: Incarnation(5) };
+    let settled = Some(Membership { since: term(0), by: None, seats: (0..3).map(seat).collect() });
+    let known = Some(KnownMemberships { settled, proposed: Vec::new() });
+    let recovery = Recovery { incarnation: Incarnation(5), known, ..Recovery::empty() };
+    let mut bench = Bench::with(3, &recovery, |_| {});
+    let led_term = bench.lead();
+    for &incarnation in reported {
+        let (incarnation, own) = (Incarnation(incarnation), bench.core.introduction());
+        bench.core.introduce(TWO, &Introduction { incarnation, membership: None, ..own });
+    }
+    // No follower reports any more, so the leader steps down.
+    bench.tick(60_000);
+    bench.archive();
+    bench.on_archive(ArchiveInput::LogLeft { recorded: bench.core.append_position() });
+    bench.receive(canvass(ONE, led_term.0, 0));
+    for _ in 0..100 {
+        if bench.core.election_state() == ElectionState::CandidateBallot {
+            break;
+        }
+        bench.tick(500);
+    }
+    bench.core.introduction().membership.unwrap().incarnation_of(TWO)
+}
+
+/// No election waits for a member that has to replay the log. If a candidate left such a member
+/// out, each new leader would begin another election to admit it.
+#[test]
+fn a_candidate_proposes_a_new_directory_that_it_has_heard_of_before_the_election() {
+    assert_eq!(proposal_after(&[]), Some(Incarnation(5)));
+    assert_eq!(proposal_after(&[6]), Some(Incarnation(6)));
+    assert_eq!(proposal_after(&[6, 7]), Some(Incarnation(7)));
+    assert_eq!(proposal_after(&[6, 5]), Some(Incarnation(5)), "its volume is mounted again");
 }
