@@ -131,6 +131,8 @@ pub(crate) struct Waits {
     failures: u32,
     /// Failed elections since this member last completed one.
     own_failures: u32,
+    /// Whether the ballot that is ending was abandoned by its candidate.
+    is_ballot_abandoned: bool,
     /// The pauses between messages from the leader, or from the followers.
     pub(crate) pauses: HeartbeatPauses,
     /// How long the sync of the candidate term took in the last ballot of this member.
@@ -148,6 +150,7 @@ impl Waits {
             timeouts,
             failures: 0,
             own_failures: 0,
+            is_ballot_abandoned: false,
             pauses: HeartbeatPauses::new(timeouts.leader_heartbeat_timeout),
             vote_sync_time: Nanos(0),
             slow_sync: Nanos(0),
@@ -226,11 +229,18 @@ impl Waits {
         self.slow_sync.0 > 0
     }
 
+    /// Called when a voter leaves a ballot that its candidate has abandoned. That counts as no
+    /// failure, because a longer wait of the voter would not have helped.
+    pub(crate) const fn on_ballot_abandoned(&mut self) {
+        self.is_ballot_abandoned = true;
+    }
+
     /// Counts the failed elections since this member last completed one. Called after each step of
     /// the election, with the states before and after the step.
     pub(crate) fn on_transition(&mut self, before: ElectionState, after: ElectionState) {
         use ElectionState as E;
-        let is_ballot = matches!(before, E::CandidateBallot | E::FollowerBallot);
+        let is_abandoned = core::mem::take(&mut self.is_ballot_abandoned);
+        let is_ballot = matches!(before, E::CandidateBallot | E::FollowerBallot) && !is_abandoned;
         let is_after_ballot = (E::LeaderLogReplication..E::Closed).contains(&before);
         if is_ballot && after == E::Canvass || is_after_ballot && after == E::Init {
             self.failures = (self.failures + 1).min(FAILURES_MAX);

@@ -29,6 +29,7 @@ pub(crate) struct CandidateBallot {
 #[derive(Clone, Debug)]
 pub(crate) struct FollowerBallot {
     timer: BallotTimer,
+    candidate: MemberId,
 }
 
 /// The timer of a ballot. It starts once the candidate term is synced, because the request or the
@@ -212,7 +213,8 @@ pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Ele
     }
     ctx.votes.promise(term);
     ctx.leadership.role = Role::Follower;
-    Some(Election::FollowerBallot(FollowerBallot { timer: BallotTimer::new(ctx) }))
+    let (timer, candidate) = (BallotTimer::new(ctx), request.candidate_member_id);
+    Some(Election::FollowerBallot(FollowerBallot { timer, candidate }))
 }
 
 /// Whether the votes are enough in every membership that may be in force, and this candidate has
@@ -363,10 +365,22 @@ impl FollowerBallot {
     }
 
     pub(crate) fn advance(mut self, ctx: &mut Context) -> Election {
-        let longest = ctx.wait(Wait::Ballot);
-        if !self.timer.has_elapsed(ctx, longest) {
-            return Election::FollowerBallot(self);
+        let (configured, longest) = (ctx.wait(Wait::UnanimousVotes), ctx.wait(Wait::Ballot));
+        if self.timer.has_elapsed(ctx, longest) {
+            return canvass::enter(ctx);
         }
-        canvass::enter(ctx)
+        // A voter reports no log, so no other member can stand until its ballot ends. That ballot
+        // may have grown far beyond the candidate's.
+        if self.timer.has_elapsed(ctx, configured) && self.is_abandoned(ctx) {
+            ctx.waits.on_ballot_abandoned();
+            return canvass::enter(ctx);
+        }
+        Election::FollowerBallot(self)
+    }
+
+    /// Whether the candidate has reported since its request that it neither stands nor leads.
+    fn is_abandoned(&self, ctx: &Context) -> bool {
+        let latest = ctx.members.get(self.candidate).and_then(|it| it.introduction.as_ref());
+        latest.is_some_and(|it| it.candidate >= ctx.votes.promised() && it.membership.is_none())
     }
 }

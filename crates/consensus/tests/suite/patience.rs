@@ -10,8 +10,8 @@ use crate::bench::{
     Bench, ONE, TWO, append, at, canvass, commit, new_leadership_term, request, term, vote,
 };
 use consensus::{
-    ArchiveInput, ElectionState, Input, LeadershipTermId, MemberId, PeerAction, PeerMessage,
-    Recovery, Vote,
+    ArchiveInput, ElectionState, Input, Introduction, LeadershipTermId, MemberId, Membership,
+    PeerAction, PeerMessage, Recovery, Vote,
 };
 use wire::position::Position;
 
@@ -264,6 +264,52 @@ fn the_refusal_of_a_repeated_request_takes_no_vote_back() {
     bench.receive(PeerMessage::Vote(Vote { vote: false, ..granted }));
     bench.tick(1_000);
     assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+}
+
+/// Member 0 votes for member 1 in the next term. Member 1 then introduces itself as if its
+/// candidate term were `lag` lower, with its proposal if it still `stands`.
+fn vote_and_hear(bench: &mut Bench, lag: i64, stands: bool) {
+    let own = bench.core.introduction();
+    let since = own.candidate.0 + 1;
+    let membership = Some(Membership::first(&[MemberId(0), ONE, TWO]));
+    let candidate = Introduction { candidate: term(since), membership, ..own };
+    bench.core.introduce(ONE, &candidate);
+    bench.receive(request(ONE, since, 0, 64));
+    let membership = candidate.membership.clone().filter(|_| stands);
+    let later = Introduction { candidate: term(since - lag), membership, ..candidate };
+    bench.core.introduce(ONE, &later);
+    bench.tick(0);
+}
+
+/// How long member 0 stays in the ballot in which it has just voted, to the next 500 ms.
+fn time_as_voter(bench: &mut Bench) -> i64 {
+    let began = bench.ms;
+    while bench.core.election_state() == ElectionState::FollowerBallot {
+        bench.tick(500);
+    }
+    bench.ms - began
+}
+
+#[test]
+fn a_voter_leaves_a_ballot_that_its_candidate_has_abandoned_and_does_not_back_off() {
+    let mut bench = Bench::of_three(&[(0, 0)], 64, -1);
+    for whole_ballot in [1_000, 2_000] {
+        vote_and_hear(&mut bench, 0, true);
+        assert_eq!(time_as_voter(&mut bench), whole_ballot);
+    }
+    for _ in 0..3 {
+        vote_and_hear(&mut bench, 0, false);
+        assert_eq!(time_as_voter(&mut bench), 1_000);
+    }
+    vote_and_hear(&mut bench, 0, true);
+    assert_eq!(time_as_voter(&mut bench), 4_000);
+}
+
+#[test]
+fn a_report_from_before_the_request_does_not_end_a_ballot() {
+    let mut bench = after_failed_ballots();
+    vote_and_hear(&mut bench, 1, false);
+    assert_eq!(time_as_voter(&mut bench), 10_000);
 }
 
 #[test]
