@@ -112,8 +112,7 @@ impl Tables {
 
     /// Whether no member gives one of those files.
     pub(crate) fn is_start_hopeless(&self) -> bool {
-        let snapshots = &self.run.snapshots;
-        snapshots.lost(&self.shelf).any(|(id, _)| Some(id) == snapshots.loading)
+        self.run.snapshots.is_start_hopeless(&self.shelf)
     }
 
     /// Whether all files are durable, and the host has their list for a snapshot.

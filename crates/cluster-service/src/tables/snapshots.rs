@@ -119,8 +119,10 @@ impl Snapshots {
         host.pins.retain(|it| Some(it.position) > self.kept.newest || !it.is_on(shelf));
         let pins = || self.own.iter().chain(&host.pins);
         // The service writes the files of another member's snapshot itself, when it gets there.
+        // One that cannot start never does, and needs them before the members delete them too.
+        let is_on_way = |at| host.event.position < at && !self.is_start_hopeless(shelf);
         let is_to_come =
-            |at| host.event.position < at || pins().any(|it| it.position == at && !it.is_written());
+            |at| is_on_way(at) || pins().any(|it| it.position == at && !it.is_written());
         let awaited = self.kept.candidate.filter(|(_, at)| is_to_come(*at)).map(|(id, _)| id);
         let known: Vec<_> =
             ids.iter().copied().filter(|it| self.lists.known.contains_key(it)).collect();
@@ -146,6 +148,10 @@ impl Snapshots {
 
     pub(super) fn whole_candidate(&self, shelf: &Shelf) -> Option<i64> {
         self.kept.candidate.map(|(id, _)| id).filter(|id| self.is_whole(*id, shelf))
+    }
+
+    pub(super) fn is_start_hopeless(&self, shelf: &Shelf) -> bool {
+        self.loading.is_some_and(|loading| self.lost(shelf).any(|(id, _)| id == loading))
     }
 
     /// The snapshots with a file that no member gives, and a candidate that cannot be read.
