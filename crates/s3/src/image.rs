@@ -1,9 +1,10 @@
 //! [`Image`]: the files of one backup, and how they are cut into pieces.
 
-use std::fs;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::{fs, io};
 
 use serde_json::Value;
 
@@ -39,6 +40,32 @@ pub struct SourceFile {
     /// The bytes that are uploaded. A download has zeros elsewhere.
     range: Range<u64>,
     content: Content,
+    patches: Option<Patches>,
+}
+
+/// An offset in a file, and the bytes that are uploaded in place of those there.
+pub type Patch = (u64, [u8; 4]);
+
+/// They are looked for only when the file is read: most uploads leave it alone.
+#[derive(Clone, Debug)]
+struct Patches {
+    find: fn(&Path) -> io::Result<Vec<Patch>>,
+    found: Arc<OnceLock<Vec<Patch>>>,
+}
+
+impl Patches {
+    /// `bytes` are those of `source` from `start` on.
+    fn apply(&self, source: &Path, start: u64, bytes: &mut [u8]) -> io::Result<()> {
+        if self.found.get().is_none() {
+            let _same_as_that_of_another_thread = self.found.set((self.find)(source)?);
+        }
+        let range = start..start + bytes.len() as u64;
+        let all = self.found.get().into_iter().flatten().flat_map(|&(at, new)| (at..).zip(new));
+        for (at, byte) in all.filter(|(at, _)| range.contains(at)) {
+            bytes[(at - start) as usize] = byte;
+        }
+        Ok(())
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -63,13 +90,19 @@ impl SourceFile {
     pub fn of_bytes(path: String, bytes: Vec<u8>) -> Self {
         let used = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
         let (length, range) = (bytes.len() as u64, 0..used as u64);
-        Self { path, length, range, content: Content::Bytes(bytes) }
+        Self { path, length, range, content: Content::Bytes(bytes), patches: None }
     }
 
     /// A file of `length` bytes, of which `range` is read from `source`, and never changes.
     #[must_use]
     pub const fn immutable(path: String, source: PathBuf, length: u64, range: Range<u64>) -> Self {
-        Self { path, length, range, content: Content::Immutable(source) }
+        Self { path, length, range, content: Content::Immutable(source), patches: None }
+    }
+
+    /// Uploads the source with the patches that `find` returns for it.
+    #[must_use]
+    pub fn patched(self, find: fn(&Path) -> io::Result<Vec<Patch>>) -> Self {
+        Self { patches: Some(Patches { find, found: Arc::default() }), ..self }
     }
 
     /// Like [`Self::immutable`], but the range may end later in the next image. `key` is the same
@@ -82,7 +115,8 @@ impl SourceFile {
         range: Range<u64>,
         key: &str,
     ) -> Self {
-        Self { path, length, range, content: Content::Growing { source, key: key.to_string() } }
+        let content = Content::Growing { source, key: key.to_string() };
+        Self { path, length, range, content, patches: None }
     }
 
     pub(crate) const fn is_immutable(&self) -> bool {
@@ -134,6 +168,9 @@ impl SourceFile {
         let mut bytes = vec![0; (range.end - range.start) as usize];
         let file = fs::File::open(source).map_err(io_error(source))?;
         file.read_exact_at(&mut bytes, range.start).map_err(io_error(source))?;
+        if let Some(patches) = &self.patches {
+            patches.apply(source, range.start, &mut bytes).map_err(io_error(source))?;
+        }
         Ok(bytes)
     }
 }
@@ -159,6 +196,18 @@ fn merge(lengths: &mut Vec<u64>, added: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn patches_apply_wherever_the_pieces_are_cut() {
+        let source = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&source, b"0123456789").unwrap();
+        let file = SourceFile::immutable("a".into(), source.path().into(), 10, 0..10)
+            .patched(|_| Ok(vec![(1, *b"abcd"), (8, *b"wxyz")]));
+        for cut in 0..=10 {
+            let pieces = [0..cut, cut..10].map(|range| file.read(&range).unwrap());
+            assert_eq!(pieces.concat(), b"0abcd567wx");
+        }
+    }
 
     #[test]
     fn a_slowly_growing_file_keeps_few_pieces_and_is_rarely_sent_again() {

@@ -35,7 +35,7 @@ pub use address::Address;
 #[cfg(feature = "client")]
 pub use client::{Client, ClientOptions};
 pub use history::{History, Target};
-pub use image::{Image, SourceFile};
+pub use image::{Image, Patch, SourceFile};
 pub use manifest::{Backup, Point};
 pub use retention::{Pruned, Retention};
 pub use store::{Entry, Store};

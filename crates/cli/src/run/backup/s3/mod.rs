@@ -1,6 +1,7 @@
 //! Connects the commands of `coracle backup` to the crate `s3`: lists, verifies and restores the
 //! backups in a store.
 
+mod padding;
 mod uploads;
 
 use std::fs;

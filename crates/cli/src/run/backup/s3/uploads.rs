@@ -17,6 +17,7 @@ use coracle::os::files::OsFiles;
 use coracle::runtime::files::lock_with_retries;
 use s3::{Error, Image, Point, Pruned, Retention, SourceFile, Uploader};
 
+use super::padding;
 use crate::Failure;
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::run::backup::store_flags::UploadFlags;
@@ -232,7 +233,7 @@ fn convert(from: image::Image) -> Image {
         Part::Bytes { path, bytes } => SourceFile::of_bytes(path, bytes),
         Part::File { path, source, length, range, log_key } => match log_key {
             Some(key) => SourceFile::growing(path, source, length, range, &key),
-            None => SourceFile::immutable(path, source, length, range),
+            None => SourceFile::immutable(path, source, length, range).patched(padding::patches),
         },
     };
     let mut image = Image::default();
