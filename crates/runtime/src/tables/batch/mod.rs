@@ -1,21 +1,24 @@
 //! [`Batch`]: the changes of a tree that are in no file yet.
 //!
 //! A `BTreeMap` of single entries misses the cache at each level, and allocates for each row. Here
-//! it only finds the leaf. A leaf packs its entries, and is searched without reading most of them.
+//! a leaf packs its entries, and is searched without reading most of them.
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Included, Unbounded};
+mod directory;
+
 use std::ops::Range;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
 use super::Bytes;
+use directory::{Directory, Place};
 
 /// A leaf is split when it has this many entries.
 const ENTRIES_MAX: usize = 64;
 /// With fewer, they go to the leaf before it.
 const ENTRIES_MIN: usize = 16;
+/// A new leaf gets at most this much memory for entries to come.
+const SPARE_BYTES_MAX: usize = 4096;
 /// Each entry begins with the length of its key, u16, and that of its value, i32: -1 for none.
 const HEADER_LENGTH: usize = 6;
 
@@ -23,10 +26,9 @@ const HEADER_LENGTH: usize = 6;
 type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// Entries in the order of their keys. A clone shares the leaves until they change.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Batch {
-    /// By the lowest key that each may have. That of the first is empty.
-    leaves: BTreeMap<Bytes, Arc<Leaf>>,
+    leaves: Directory<Arc<Leaf>>,
 }
 
 #[derive(Clone, Default)]
@@ -52,39 +54,42 @@ impl Batch {
     /// `None` if the key has no entry.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        let (_, leaf) = self.leaf(key)?;
+        let leaf = self.leaves.get(self.leaves.find(key));
         Some(leaf.entry(leaf.slots[leaf.search(key).ok()?]).1)
     }
 
     /// Returns the value of the earlier entry.
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<Option<Bytes>> {
-        if self.leaves.is_empty() {
-            self.leaves.insert(Bytes::new(), Arc::default());
-        }
-        let (start, leaf) = self.leaf_mut(key)?;
-        let (index, earlier) = match leaf.search(key) {
+        let place = self.leaves.find(key);
+        // `make_mut` waits for all earlier reads and writes. So the memory that the insert needs is
+        // read before it, where the cache misses overlap.
+        let shared = self.leaves.get_mut(place);
+        std::hint::black_box(shared.bytes.last().copied());
+        let found = shared.search(key);
+        let leaf = Arc::make_mut(shared);
+        let (index, earlier) = match found {
             Ok(index) => (index, Some(leaf.remove(index))),
             Err(index) => (index, None),
         };
         leaf.insert(index, (key, value));
         if leaf.slots.len() == ENTRIES_MAX {
-            let (start, full) = (start.clone(), std::mem::take(leaf));
-            self.split(start, &full);
+            // Rising keys would never fill the lower half.
+            let is_rising = index == ENTRIES_MAX - 1 && place == self.leaves.last();
+            self.split(place, if is_rising { ENTRIES_MAX - 1 } else { ENTRIES_MAX / 2 });
         }
         earlier
     }
 
     /// Forgets the entry of a key, and returns its value.
     pub fn remove(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
-        let (start, leaf) = self.leaf_mut(key)?;
+        let place = self.leaves.find(key);
+        let leaf = Arc::make_mut(self.leaves.get_mut(place));
         let earlier = leaf.remove(leaf.search(key).ok()?);
-        if leaf.slots.len() < ENTRIES_MIN && !start.is_empty() {
-            let (start, sparse) = (start.clone(), std::mem::take(leaf));
-            self.leaves.remove(&start);
-            if let Some((_, before)) = self.leaf_mut(key) {
-                *before =
-                    before.part(&before.slots, before.prefix_length.min(sparse.prefix_length));
-            }
+        if leaf.slots.len() < ENTRIES_MIN && !self.leaves.start(place).is_empty() {
+            let sparse = self.leaves.remove(place);
+            let before = self.leaves.get_mut(self.leaves.find(key));
+            let prefix_length = before.prefix_length.min(sparse.prefix_length);
+            *before = Arc::new(before.part(&before.slots, prefix_length, false));
             self.extend(sparse.entries(&sparse.slots));
         }
         Some(earlier)
@@ -92,41 +97,35 @@ impl Batch {
 
     /// All entries.
     pub fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.leaves.values().flat_map(|leaf| leaf.entries(&leaf.slots))
+        let leaves = self.leaves.between(self.leaves.find(&[]), self.leaves.last());
+        leaves.flat_map(|leaf| leaf.entries(&leaf.slots))
     }
 
     /// The entries of a range, which must not end before it begins.
     pub fn range(&self, range: Range<Bytes>) -> impl DoubleEndedIterator<Item = Entry<'_>> {
-        let first = self.leaf(&range.start).map_or(&[][..], |(start, _)| start);
-        let leaves = self.leaves.range::<[u8], _>((Included(first), Excluded(&range.end[..])));
-        leaves.flat_map(move |(_, leaf)| {
+        let [first, last] = [&range.start, &range.end].map(|it| self.leaves.find(it));
+        self.leaves.between(first, last).flat_map(move |leaf| {
             let index = |key: &[u8]| leaf.slots.partition_point(|it| leaf.entry(*it).0 < key);
             leaf.entries(&leaf.slots[index(&range.start)..index(&range.end)])
         })
     }
 
-    fn leaf(&self, key: &[u8]) -> Option<(&Bytes, &Arc<Leaf>)> {
-        // Rising keys need no search.
-        let last = self.leaves.last_key_value().filter(|(start, _)| start[..] <= *key);
-        last.or_else(|| self.leaves.range::<[u8], _>((Unbounded, Included(key))).next_back())
-    }
-
-    fn leaf_mut(&mut self, key: &[u8]) -> Option<(&Bytes, &mut Leaf)> {
-        let end =
-            if self.leaves.last_key_value()?.0[..] <= *key { Unbounded } else { Included(key) };
-        let (start, leaf) = self.leaves.range_mut::<[u8], _>((Unbounded, end)).next_back()?;
-        Some((start, Arc::make_mut(leaf)))
-    }
-
-    fn split(&mut self, start: Bytes, full: &Leaf) {
-        let (lower, upper) = full.slots.split_at(ENTRIES_MAX / 2);
-        let [below, above] = [lower[lower.len() - 1], upper[0]].map(|it| full.entry(it).0);
+    /// Leaves `count` entries in the leaf.
+    fn split(&mut self, place: Place, count: usize) {
+        let full = Arc::clone(self.leaves.get(place));
+        let (lower, upper) = full.slots.split_at(count);
+        let [below, above] = [lower[count - 1], upper[0]].map(|it| full.entry(it).0);
         let middle = &above[..=common_length(below, above)];
-        let next = self.leaves.range::<[u8], _>((Excluded(middle), Unbounded)).next();
-        let upper = full.part(upper, next.map_or(0, |(end, _)| common_length(middle, end)));
-        let lower = full.part(lower, common_length(&start, middle));
-        self.leaves.insert(start, Arc::new(lower));
-        self.leaves.insert(Bytes::from_slice(middle), Arc::new(upper));
+        let part = |slots, prefix| Arc::new(full.part(slots, prefix, count == ENTRIES_MAX / 2));
+        let upper = part(upper, self.leaves.end(place).map_or(0, |it| common_length(middle, it)));
+        *self.leaves.get_mut(place) = part(lower, common_length(self.leaves.start(place), middle));
+        self.leaves.insert_after(place, middle, upper);
+    }
+}
+
+impl Default for Batch {
+    fn default() -> Self {
+        Self { leaves: Directory::new(Arc::default()) }
     }
 }
 
@@ -149,16 +148,19 @@ impl Leaf {
         slots.iter().map(|it| self.entry(*it))
     }
 
+    #[inline]
     fn head(&self, key: &[u8]) -> u32 {
-        let byte = |index| key.get(self.prefix_length + index).copied().unwrap_or(0);
-        u32::from_be_bytes(std::array::from_fn(byte))
+        (first_word(&key[self.prefix_length..]) >> 32) as u32
     }
 
     /// Like `binary_search`, whose cache misses would come one after another.
     fn search(&self, key: &[u8]) -> Result<usize, usize> {
         let head = self.head(key);
-        let start = self.slots.iter().filter(|it| it.head < head).count();
-        let end = start + self.slots[start..].iter().take_while(|it| it.head == head).count();
+        // Sums of this width are computed for several slots at once.
+        let (below, above) = self.slots.iter().fold((0, 0), |(below, above), it| {
+            (below + u32::from(it.head < head), above + u32::from(it.head > head))
+        });
+        let (start, end) = (below as usize, self.slots.len() - above as usize);
         // In an index, a new entry is mostly the last of those that begin alike.
         if start == end || self.entry(self.slots[end - 1]).0 < key {
             return Err(end);
@@ -182,16 +184,23 @@ impl Leaf {
         let value = self.entry(slot).1.map(Bytes::from_slice);
         self.unused += stored_length(self.entry(slot));
         if self.unused > self.bytes.len() / 3 {
-            *self = self.part(&self.slots, self.prefix_length);
+            *self = self.part(&self.slots, self.prefix_length, false);
         }
         value
     }
 
-    /// A new leaf with some of the entries.
-    fn part(&self, slots: &[Slot], prefix_length: usize) -> Self {
-        let bytes = Vec::with_capacity(self.entries(slots).map(stored_length).sum());
+    /// A new leaf with some of the entries, and perhaps with memory for as many more.
+    fn part(&self, slots: &[Slot], prefix_length: usize, will_grow: bool) -> Self {
+        let length: usize = self.entries(slots).map(stored_length).sum();
+        let bytes =
+            Vec::with_capacity(length + usize::from(will_grow) * length.min(SPARE_BYTES_MAX));
         let mut part = Self { prefix_length, bytes, ..Self::default() };
-        self.entries(slots).enumerate().for_each(|(index, entry)| part.insert(index, entry));
+        for &slot in slots {
+            let entry = self.entry(slot);
+            part.slots.push(Slot { head: part.head(entry.0), offset: part.bytes.len() as u32 });
+            part.bytes
+                .extend_from_slice(&self.bytes[slot.offset as usize..][..stored_length(entry)]);
+        }
         part
     }
 }
@@ -200,12 +209,21 @@ fn stored_length((key, value): Entry<'_>) -> usize {
     HEADER_LENGTH + key.len() + value.map_or(0, <[u8]>::len)
 }
 
+/// The first eight bytes, filled up with zeros. Lower bytes never give a higher word.
+#[inline]
+fn first_word(bytes: &[u8]) -> u64 {
+    let short = || bytes.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56);
+    bytes.first_chunk().map_or_else(short, |it| u64::from_be_bytes(*it))
+}
+
 fn common_length(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::random::Rng;
 
@@ -258,7 +276,8 @@ mod tests {
                 batch.remove(&number.to_be_bytes());
             }
         }
-        let taken = batch.leaves.values().map(|it| size_of::<Leaf>() + it.bytes.capacity());
+        let leaves = batch.leaves.between(batch.leaves.find(&[]), batch.leaves.last());
+        let taken = leaves.map(|it| size_of::<Leaf>() + it.bytes.capacity());
         assert!(taken.sum::<usize>() < 3 * batch.iter().map(stored_length).sum::<usize>());
     }
 }
