@@ -6,6 +6,7 @@ use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL};
 
 use crate::state::derived::Place;
 use crate::state::hash::{Variants, skips_fields, try_hash_of};
+use crate::state::pack::is_shallow;
 use crate::{Data, json};
 
 /// First bytes, with none of which JSON begins.
@@ -13,6 +14,8 @@ const BINARY: u8 = 1;
 const COMPACT: u8 = 2;
 /// Deeper input could overflow the stack of every member. JSON has the same limit.
 const DEPTH_MAX: usize = 128;
+/// Up to this depth a look at the markers is enough.
+const USUAL_DEPTH_MAX: usize = 16;
 
 /// Precede a command or a query in the query that asks why it is [invalid](Refusal::Invalid).
 #[doc(hidden)]
@@ -140,14 +143,18 @@ pub(crate) fn decode_request<T: DeserializeOwned>(
         }
         return serde_json::from_slice(text).map_err(|error| error.to_string());
     };
-    if body.len() >= DEPTH_MAX {
-        // In a pass of its own, because the library does not count the depth of enums.
-        let mut reader = rmp_serde::Deserializer::from_read_ref(body);
-        reader.set_max_depth(DEPTH_MAX);
-        <IgnoredAny as serde::Deserialize>::deserialize(&mut reader)
-            .map_err(|it| it.to_string())?;
+    if body.len() >= DEPTH_MAX && !is_shallow::<USUAL_DEPTH_MAX>(body) {
+        check_depth(body)?;
     }
     rmp_serde::from_slice(body).map_err(|error| error.to_string())
+}
+
+/// A pass of its own, because the library does not count the depth of enums.
+#[cold]
+fn check_depth(body: &[u8]) -> Result<IgnoredAny, String> {
+    let mut reader = rmp_serde::Deserializer::from_read_ref(body);
+    reader.set_max_depth(DEPTH_MAX);
+    serde::Deserialize::deserialize(&mut reader).map_err(|it| it.to_string())
 }
 
 fn without_byte_order_mark(text: &[u8]) -> &[u8] {
@@ -243,6 +250,21 @@ mod tests {
         assert!(
             long.starts_with("Range.low: ") && long.contains("expected u8") && long.len() < 2_000
         );
+    }
+
+    /// Old logs need that the quick look accepts nothing which the library has refused.
+    #[test]
+    fn what_is_shallow_passes_the_check_of_the_depth() {
+        let (mut rng, mut shallow) = (Rng::new(2, "depth"), 0);
+        for _ in 0..50_000 {
+            let mut byte = |_| [0x91, 0x81, 0x92, 1, rng.next_u64() as u8][rng.below(5) as usize];
+            let body: Vec<u8> = (0..60).map(&mut byte).collect();
+            if is_shallow::<USUAL_DEPTH_MAX>(&body) {
+                assert!(check_depth(&body).is_ok(), "{body:x?}");
+                shallow += 1;
+            }
+        }
+        assert!((10_000..45_000).contains(&shallow), "{shallow}");
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub use state::data::Data;
 pub use state::digits::Digits;
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
-pub use state::table::Table;
+pub use state::table::{HashRows, HashTable, Table};
 pub use state::timers::Timers;
 pub use testing::TestService;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! The service of `coracle bench transfers`, written as a user would write it.
 
 use coracle::typed::{
-    Context, Data, DiskTable, Events, Index, QueryContext, Service, State, Table,
+    Context, Data, DiskTable, Events, HashTable, Index, QueryContext, Service, State,
 };
 use serde::{Deserialize, Serialize};
 
@@ -76,7 +76,7 @@ impl Index for ByAccount {
 
 #[derive(Default, State)]
 pub(crate) struct Ledger {
-    accounts: Table<u64, Account>,
+    accounts: HashTable<u64, Account>,
     transfers: DiskTable<u128, Entry, ByAccount>,
 }
 

@@ -112,7 +112,9 @@ leaves! {
     () => |place| !place.is_optional && !place.is_buffered;
     u128 => |place| !place.is_buffered, unsigned;
     i128, serde_bytes::ByteBuf => |place| !place.is_buffered;
-    net::IpAddr, net::Ipv4Addr, net::Ipv6Addr, net::SocketAddr => |place| !place.is_buffered;
+    net::IpAddr, net::Ipv4Addr, net::Ipv6Addr => |place| !place.is_buffered;
+    // The encoding leaves out the scope and the flow of an address in IPv6.
+    net::SocketAddr => |_| false;
 }
 
 #[diagnostic::do_not_recommend]

@@ -17,8 +17,8 @@ use crate::{Codec, Data, Events};
 /// A level is at most two levels of an encoding, of which consumers read 128.
 const PLAIN_LEVELS_MAX: u8 = 32;
 
-/// Where in an event a value is. A value is plain if it certainly comes back from there, so that
-/// `emit` need not decode it.
+/// Where in an event or a row a value is. A value is plain if it certainly comes back from there,
+/// so that it need not be read back.
 #[derive(Clone, Copy)]
 pub struct Place {
     levels: u8,

@@ -8,7 +8,7 @@ pub(crate) mod hash;
 pub(crate) mod indexed;
 pub(crate) mod json_rows;
 mod loss;
-mod pack;
+pub(crate) mod pack;
 mod packing;
 mod reader;
 mod record;

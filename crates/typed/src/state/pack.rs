@@ -20,6 +20,7 @@ pub(crate) enum Head<'a> {
 }
 
 /// The head of the first value, and the bytes after that head.
+#[inline(always)]
 pub(crate) fn head(bytes: &[u8]) -> Option<(Head<'_>, &[u8])> {
     let (&marker, rest) = bytes.split_first()?;
     let number = |width: usize| {
@@ -71,6 +72,31 @@ pub(crate) fn take<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
         (rest, missing) = (after, (missing - 1).checked_add(parts)?);
     }
     bytes.split_off(..bytes.len() - rest.len())
+}
+
+/// Whether the first value is whole, has no extension, and has at most `LEVELS` containers in each
+/// other.
+pub(crate) fn is_shallow<const LEVELS: usize>(mut bytes: &[u8]) -> bool {
+    let (mut outer, mut depth, mut missing) = ([0; LEVELS], 0, 1_usize);
+    while missing > 0 || depth > 0 {
+        if missing == 0 {
+            (missing, depth) = (outer[depth - 1], depth - 1);
+            continue;
+        }
+        let Some((head, rest)) = head(bytes) else { return false };
+        missing -= 1;
+        match head {
+            Head::Array(_) | Head::Map(_) if depth == LEVELS => return false,
+            Head::Array(count) | Head::Map(count) => {
+                (outer[depth], depth) = (missing, depth + 1);
+                missing = count.saturating_mul(1 + usize::from(matches!(head, Head::Map(_))));
+            }
+            Head::Other if !matches!(bytes[0], 0xc2 | 0xc3) => return false,
+            _ => {}
+        }
+        bytes = rest;
+    }
+    true
 }
 
 /// The items of an array.

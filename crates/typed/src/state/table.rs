@@ -1,26 +1,29 @@
-//! [`Table`]: a map that keeps its hash up to date, and is written in steps.
+//! [`TableOf`]: a map that keeps its hash up to date, and is written in steps.
 
+mod facade;
 mod frozen;
+mod hashed;
 mod journal;
+mod rows;
+mod sorted;
 
 use std::any::Any;
-use std::borrow::Borrow;
-use std::collections::btree_map::{self, BTreeMap, Entry};
-use std::fmt;
-use std::ops::{Bound, Deref};
+use std::ops::Bound;
 
 use cluster_service::managed::TableSize;
 
 use super::hash::{Survey, Variants, hash_of};
 use super::json_rows::{JsonRows, parse_key};
 use super::pack::{self, Head};
-use super::packing::pack_end;
 use super::record::{Cursor, append, encoded, is_same};
-use super::{Part, Records, Saved, Stored, Unfit, swap};
+use super::{Records, Saved, Stored, Unfit, swap};
 use crate::Data;
 use crate::codec::text;
 pub use frozen::AnyTable;
+pub use hashed::{HashRows, HashTable};
 use journal::Journal;
+use rows::Rows;
+pub use sorted::Table;
 
 /// A record ends with the row that makes it this long. With a record for each row, most of a
 /// snapshot would be headers.
@@ -32,110 +35,50 @@ pub(super) const PAIR: u8 = 0x92;
 /// A message shows this many characters of a key.
 pub(super) const KEY_TEXT_LENGTH_MAX: usize = 200;
 
-/// A sorted map for state of any size. To read it, use the methods of [`BTreeMap`]. A change hashes
-/// and copies its row, so many short rows are faster than a few long ones.
-pub struct Table<K, V> {
-    rows: BTreeMap<K, V>,
+/// What a [`Table`] and a [`HashTable`] share. They differ in their rows `R`.
+pub(super) struct TableOf<K, V, R: Default> {
+    rows: R,
     /// Of the hashes of all rows.
     sum: Hashes,
     /// Only a table in the state of a running service has one.
-    journal: Option<Box<Journal<K, V>>>,
+    journal: Option<Box<Journal<K, V, R>>>,
 }
 
-impl<K: Data + Ord, V: Data> Table<K, V> {
-    /// Sets a row, and returns its earlier value.
-    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+impl<K: Data + Ord, V: Data, R: Rows<K, V>> TableOf<K, V, R> {
+    fn insert(&mut self, key: K, value: V) -> Option<V> {
         let of_key = Hashes::of_key(&key);
         self.sum.add(of_key, &value);
-        match self.rows.entry(key) {
-            Entry::Occupied(mut row) => {
-                Journal::note(&mut self.journal, row.key(), Some(row.get()));
-                self.sum.subtract(of_key, row.get());
-                Some(row.insert(value))
-            }
-            Entry::Vacant(row) => {
-                Journal::note(&mut self.journal, row.key(), None);
-                row.insert(value);
-                None
-            }
-        }
+        self.rows.set_row(key, value, |key, old| {
+            Journal::note(&mut self.journal, key, old);
+            old.into_iter().for_each(|old| self.sum.subtract(of_key, old));
+        })
     }
 
-    /// Changes a row, and returns the result of `change`; `None` if there is no such row.
-    pub fn update<Q, R>(&mut self, key: &Q, change: impl FnOnce(&mut V) -> R) -> Option<R>
-    where
-        K: Borrow<Q>,
-        Q: Ord + ?Sized,
-    {
-        self.update_row(key, |_, value| change(value))
-    }
-
-    #[inline]
-    pub(super) fn update_row<Q, R>(
-        &mut self,
-        key: &Q,
-        change: impl FnOnce(&K, &mut V) -> R,
-    ) -> Option<R>
-    where
-        K: Borrow<Q>,
-        Q: Ord + ?Sized,
-    {
-        let bound = Bound::Included(key);
-        let (key, value) = self.rows.range_mut::<Q, _>((bound, bound)).next()?;
-        Journal::note(&mut self.journal, key, Some(value));
-        Some(self.sum.update(Hashes::of_key(key), value, |value| change(key, value)))
-    }
-
-    /// Like [`Table::update`], but first adds a missing row.
-    pub fn update_or_default<R>(&mut self, key: K, change: impl FnOnce(&mut V) -> R) -> R
+    fn update_or_default<T>(&mut self, key: K, change: impl FnOnce(&mut V) -> T) -> T
     where
         V: Default,
     {
-        let of_key = Hashes::of_key(&key);
-        let value = match self.rows.entry(key) {
-            Entry::Occupied(row) => {
-                Journal::note(&mut self.journal, row.key(), Some(row.get()));
-                row.into_mut()
-            }
-            Entry::Vacant(row) => {
-                Journal::note(&mut self.journal, row.key(), None);
-                let value = row.insert(V::default());
-                self.sum.add(of_key, value);
-                value
-            }
-        };
+        let (of_key, mut is_new) = (Hashes::of_key(&key), false);
+        let value = self.rows.row_or_default(key, |key, old| {
+            Journal::note(&mut self.journal, key, old);
+            is_new = old.is_none();
+        });
+        if is_new {
+            self.sum.add(of_key, value);
+        }
         self.sum.update(of_key, value, change)
     }
 
-    /// Removes a row, and returns its value.
-    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-    {
-        self.remove_row(key).map(|(_, value)| value)
+    fn pop_first(&mut self) -> Option<(K, V)> {
+        self.rows.take_first().inspect(|(key, value)| self.on_removed(key, value))
     }
 
-    #[inline]
-    pub(super) fn remove_row<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<(K, V)>
-    where
-        K: Borrow<Q>,
-    {
-        self.rows.remove_entry(key).inspect(|(key, value)| self.on_removed(key, value))
+    fn pop_last(&mut self) -> Option<(K, V)> {
+        self.rows.take_last().inspect(|(key, value)| self.on_removed(key, value))
     }
 
-    /// Removes the row with the lowest key.
-    pub fn pop_first(&mut self) -> Option<(K, V)> {
-        self.rows.pop_first().inspect(|(key, value)| self.on_removed(key, value))
-    }
-
-    /// Removes the row with the highest key.
-    pub fn pop_last(&mut self) -> Option<(K, V)> {
-        self.rows.pop_last().inspect(|(key, value)| self.on_removed(key, value))
-    }
-
-    /// Keeps the rows for which `keeps` returns true. It may change them, so each row is hashed.
-    pub fn retain(&mut self, mut keeps: impl FnMut(&K, &mut V) -> bool) {
-        self.rows.retain(|key, value| {
+    fn retain(&mut self, mut keeps: impl FnMut(&K, &mut V) -> bool) {
+        self.rows.retain_rows(|key, value| {
             let (of_key, before) = (Hashes::of_key(key), self.sum);
             Journal::note(&mut self.journal, key, Some(value));
             self.sum.subtract(of_key, value);
@@ -150,8 +93,7 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         });
     }
 
-    /// Removes all rows.
-    pub fn clear(&mut self) {
+    fn clear(&mut self) {
         *self = Self::default();
     }
 
@@ -162,23 +104,27 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
 
     /// Adds a row of a record, whose key must be new.
     pub(super) fn add_stored(&mut self, key: K, value: V) -> Result<(), Unfit> {
-        match self.rows.entry(key) {
-            Entry::Vacant(row) => {
-                self.sum.add(Hashes::of_key(row.key()), &value);
-                row.insert(value);
-                pack_end(&mut self.rows);
-                Ok(())
+        let (of_key, mut result) = (Hashes::of_key(&key), Ok(()));
+        self.sum.add(of_key, &value);
+        self.rows.set_row(key, value, |key, old| {
+            if let Some(old) = old {
+                self.sum.subtract(of_key, old);
+                result = Err(Unfit::new(in_row(key, "two rows get this key")));
             }
-            Entry::Occupied(row) => Err(Unfit::new(in_row(row.key(), "two rows get this key"))),
-        }
+        });
+        result.map(|()| self.rows.pack_end())
+    }
+
+    fn all_keys(&self) -> impl Iterator<Item = &K> {
+        self.rows.rows_from(Bound::Unbounded).map(|(key, _)| key)
     }
 
     /// The key with this encoding.
     fn find(&self, bytes: &[u8]) -> Option<&K> {
         let is_it = |key: &&K| encoded(key).is_ok_and(|it| it == bytes);
         let read = Cursor::new(bytes).read::<K>(&[]).ok();
-        let key = read.and_then(|it| Some(self.rows.get_key_value(&it)?.0));
-        key.filter(is_it).or_else(|| self.rows.keys().find(is_it))
+        let key = read.and_then(|it| Some(self.rows.row(&it)?.0));
+        key.filter(is_it).or_else(|| self.all_keys().find(is_it))
     }
 }
 
@@ -237,69 +183,15 @@ impl Hashes {
     }
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V, R: Default> Default for TableOf<K, V, R> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), sum: Hashes::default(), journal: None }
+        Self { rows: R::default(), sum: Hashes::default(), journal: None }
     }
 }
 
-impl<K: Clone, V: Clone> Clone for Table<K, V> {
-    fn clone(&self) -> Self {
-        Self { rows: self.rows.clone(), sum: self.sum, journal: None }
-    }
-}
-
-impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Table<K, V> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Table").field("rows", &self.rows).field("sum", &self.sum).finish()
-    }
-}
-
-impl<K: PartialEq, V: PartialEq> PartialEq for Table<K, V> {
-    fn eq(&self, other: &Self) -> bool {
-        self.rows == other.rows && self.sum == other.sum
-    }
-}
-
-impl<K: Eq, V: Eq> Eq for Table<K, V> {}
-
-impl<K, V> Deref for Table<K, V> {
-    type Target = BTreeMap<K, V>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.rows
-    }
-}
-
-impl<K: Data + Ord, V: Data> Extend<(K, V)> for Table<K, V> {
+impl<K: Data + Ord, V: Data, R: Rows<K, V>> Extend<(K, V)> for TableOf<K, V, R> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, rows: I) {
         rows.into_iter().for_each(|(key, value)| drop(self.insert(key, value)));
-    }
-}
-
-impl<K: Data + Ord, V: Data> FromIterator<(K, V)> for Table<K, V> {
-    fn from_iter<I: IntoIterator<Item = (K, V)>>(rows: I) -> Self {
-        let mut table = Self::default();
-        table.extend(rows);
-        table
-    }
-}
-
-impl<K, V> IntoIterator for Table<K, V> {
-    type Item = (K, V);
-    type IntoIter = btree_map::IntoIter<K, V>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.into_rows().into_iter()
-    }
-}
-
-impl<'a, K, V> IntoIterator for &'a Table<K, V> {
-    type Item = (&'a K, &'a V);
-    type IntoIter = btree_map::Iter<'a, K, V>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.rows.iter()
     }
 }
 
@@ -380,9 +272,7 @@ fn check_key_alone<K: Data + Ord>(key: &K) -> Result<(), String> {
     check_key(&mut Cursor::new(&encoded(key)?), key).map(drop)
 }
 
-impl<S, K: Data + Ord, V: Data> Part<S> for Table<K, V> {}
-
-impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
+impl<K: Data + Ord, V: Data, R: Rows<K, V>> Stored for TableOf<K, V, R> {
     fn state_hash(&self) -> u64 {
         self.sum.state
     }
@@ -396,11 +286,11 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     }
 
     fn is_empty_value(&self) -> bool {
-        self.rows.is_empty()
+        self.rows.row_count() == 0
     }
 
     fn table_size(&self) -> Option<TableSize> {
-        Some(TableSize::new(self.rows.len(), self.sum.bytes))
+        Some(TableSize::new(self.rows.row_count(), self.sum.bytes))
     }
 
     fn records_after(&self, last: &[u8]) -> Records<'_> {
@@ -411,7 +301,7 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
             // The table is empty.
             None => return Box::new(std::iter::empty()),
         };
-        let mut rows = self.rows.range::<K, _>((start, Bound::Unbounded)).peekable();
+        let mut rows = self.rows.rows_from(start).peekable();
         Box::new(std::iter::from_fn(move || {
             let (mut record, mut count) = (Vec::with_capacity(2 * RECORD_LENGTH), 0_u16);
             record.extend([ARRAY, 0, 0]);
@@ -433,12 +323,12 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     }
 
     fn check(&self, record: &[u8]) -> Result<(), String> {
-        let Some(lowest) = self.rows.keys().next() else { return Ok(()) };
+        let Some(lowest) = self.all_keys().next() else { return Ok(()) };
         check_key_alone(lowest)?;
         let foreign = "the record is not of this table";
         let (count, mut cursor) = open(record).map_err(|_| foreign)?;
         let first = cursor.rest.get(1..).and_then(|mut it| self.find(pack::take(&mut it)?));
-        let mut rows = self.rows.range::<K, _>(first.ok_or(foreign)?..);
+        let mut rows = self.rows.rows_from(Bound::Included(first.ok_or(foreign)?));
         // Rows that serde reads as the same encode to the record again, so a restore takes them.
         if let Ok(read) = rmp_serde::from_slice::<Vec<(K, V)>>(record) {
             let is_same_row = |((key, value), read): &((&K, &V), &(K, V))| {
@@ -480,7 +370,7 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
 
     fn find_json(&self, key: &str, rows: &mut JsonRows<'_>) -> Result<(), String> {
         let key: K = parse_key(key)?;
-        self.rows.get(&key).map_or(Ok(()), |value| rows.add(&key, value))
+        self.rows.row(&key).map_or(Ok(()), |(_, value)| rows.add(&key, value))
     }
 
     fn swap_with(&mut self, other: &mut dyn Any) -> bool {
@@ -491,10 +381,6 @@ impl<K: Data + Ord, V: Data> Stored for Table<K, V> {
     fn checkpoint(&mut self, saved: &mut Saved) -> usize {
         self.begin_journal(saved);
         0
-    }
-
-    fn as_table_mut(&mut self) -> Option<&mut dyn AnyTable> {
-        Some(self)
     }
 
     fn release_foreign(&mut self, saved: &Saved) {

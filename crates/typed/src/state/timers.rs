@@ -173,7 +173,7 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
             *self = Self::default();
         }
         read_rows(record, dropped, |key: K, deadline| {
-            self.deadlines.add_stored(key.clone(), deadline)?;
+            self.deadlines.0.add_stored(key.clone(), deadline)?;
             self.index.insert(key, deadline);
             Ok(())
         })
@@ -213,8 +213,8 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
 
     fn roll_back(&mut self, saved: &mut Saved) -> bool {
         let Self { deadlines, index } = self;
-        let is_replaced = !deadlines.belongs_to(saved);
-        let is_undone = deadlines.undo(saved, |key, new, old| {
+        let is_replaced = !deadlines.0.belongs_to(saved);
+        let is_undone = deadlines.0.undo(saved, |key, new, old| {
             new.into_iter().for_each(|it| _ = index.remove(key, *it));
             old.into_iter().for_each(|it| index.insert(key.clone(), *it));
         });

@@ -3,6 +3,7 @@
 mod declarations;
 mod edits;
 mod events;
+mod hash_tables;
 mod indexes;
 mod schemas;
 mod shapes;

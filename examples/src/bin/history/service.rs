@@ -1,7 +1,7 @@
 //! Balances in memory, and every transfer on disk under its id and under both of its accounts.
 
 use coracle::typed::{
-    Context, Data, DiskTable, Index, Options, QueryContext, Service, State, Table,
+    Context, Data, DiskTable, HashTable, Index, Options, QueryContext, Service, State,
 };
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +53,7 @@ pub(crate) enum Answer {
 
 #[derive(Default, State)]
 pub(crate) struct History {
-    balances: Table<u32, i64>,
+    balances: HashTable<u32, i64>,
     transfers: DiskTable<u128, Transfer, ByAccount>,
 }
 

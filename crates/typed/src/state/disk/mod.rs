@@ -16,9 +16,10 @@ use std::ops::{Range, RangeBounds};
 
 use cluster_service::disk::{Bytes, DiskMap};
 
+use super::derived::Place;
 use super::record::{Cursor, append};
 use super::table::in_row;
-use crate::{Conflict, Data, Has, Index, Page};
+use crate::{Codec, Conflict, Data, Has, Index, Page};
 pub use indexes::{DiskIndex, DiskIndexes};
 use indexes::{Entry, set_entries};
 pub use key::{DiskKey, KeyWriter};
@@ -225,8 +226,14 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> DiskTable<K, V, I> {
         append(&mut self.row, value);
         within("the row", self.row.len(), ROW_LENGTH_MAX)?;
         within("the key", bytes.len(), KEY_LENGTH_MAX)?;
-        let mut cursor = Cursor::new(&self.row);
-        cursor.read_back(key).and_then(|_| cursor.read_back(value)).map_err(Rejection::Unfit)?;
+        let place = Place::new(Codec::Binary);
+        if !(K::is_plain_in_event(key, place) && V::is_plain_in_event(value, place)) {
+            let mut cursor = Cursor::new(&self.row);
+            cursor
+                .read_back(key)
+                .and_then(|_| cursor.read_back(value))
+                .map_err(Rejection::Unfit)?;
+        }
         let [old, new] = &mut self.entries;
         set_entries(new, I::ALL, (bytes, Some(value)));
         for (number, key, _) in new.iter().filter(|it| old.binary_search(it).is_err()) {

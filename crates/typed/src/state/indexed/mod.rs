@@ -175,7 +175,7 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> IndexedTable<K, V, I> {
 
     fn add_stored(&mut self, key: K, value: V) -> Result<(), Unfit> {
         self.entries.load(&key, &value).map_err(|it| Unfit::new(in_row(&key, &it.explain())))?;
-        self.table.add_stored(key, value)
+        self.table.0.add_stored(key, value)
     }
 }
 
@@ -335,7 +335,7 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> Stored for IndexedTable<K
     }
 
     fn roll_back(&mut self, saved: &mut Saved) -> bool {
-        if self.table.belongs_to(saved) {
+        if self.table.0.belongs_to(saved) {
             self.entries.undo();
             return self.table.roll_back(saved);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::{ARRAY, PAIR, RECORD_LENGTH, Table, check_key, in_row};
+use super::{ARRAY, PAIR, RECORD_LENGTH, Rows, TableOf, check_key, in_row};
 use crate::Data;
 use crate::state::Saved;
 use crate::state::record::{Cursor, append};
@@ -39,9 +39,9 @@ impl<K: Data + Ord, V: Data> Frozen<K, V> {
         Some(())
     }
 
-    fn next_record(&mut self, rows: &BTreeMap<K, V>) -> Result<Vec<u8>, String> {
+    fn next_record(&mut self, rows: &impl Rows<K, V>) -> Result<Vec<u8>, String> {
         let start = self.written.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rows = rows.range((start, Bound::Unbounded)).peekable();
+        let mut rows = rows.rows_from(start).peekable();
         let (mut record, mut count) = (vec![ARRAY, 0, 0], 0_u16);
         while record.len() < RECORD_LENGTH {
             let first = self.earlier.first_entry();
@@ -67,7 +67,7 @@ impl<K: Data + Ord, V: Data> Frozen<K, V> {
     }
 }
 
-impl<K: Data + Ord, V: Data> AnyTable for Table<K, V> {
+impl<K: Data + Ord, V: Data, R: Rows<K, V>> AnyTable for TableOf<K, V, R> {
     fn set_frozen(&mut self, reader: u64, is_frozen: bool) {
         if let Some(journal) = &mut self.journal {
             journal.frozen.retain(|it| it.reader != reader);

@@ -3,11 +3,10 @@
 //! A handler can also drop, move or consume a whole table. So each field of the state has a *home*
 //! outside the state, to which its table goes in place of being freed.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::frozen::Frozen;
-use super::{Hashes, Table};
+use super::{Hashes, Rows, TableOf};
 use crate::Data;
 use crate::state::Saved;
 use crate::state::hash::heap_length;
@@ -17,23 +16,22 @@ const COMPACTION_LENGTH_MIN: usize = 16 << 20;
 /// The room that a journal keeps after a large command, in rows.
 const KEPT_CAPACITY: usize = 1 << 16;
 
-type Home<K, V> = Mutex<Option<Table<K, V>>>;
-type CopyRows<K, V> = fn(&BTreeMap<K, V>) -> Option<BTreeMap<K, V>>;
+type Home<K, V, R> = Mutex<Option<TableOf<K, V, R>>>;
 
-pub(super) struct Journal<K, V> {
+pub(super) struct Journal<K, V, R: Default> {
     /// The value of a key before each change.
     rows: Vec<(K, Option<V>)>,
     /// How many more bytes may be noted until the next compaction.
     room: usize,
     sum: Hashes,
     is_complete: bool,
-    home: Weak<Home<K, V>>,
+    home: Weak<Home<K, V, R>>,
     /// For code that has no bounds on `K` and `V`.
-    copy_rows: CopyRows<K, V>,
+    copy_rows: fn(&R) -> Option<R>,
     pub(super) frozen: Vec<Frozen<K, V>>,
 }
 
-impl<K: Data + Ord, V: Data> Journal<K, V> {
+impl<K: Data + Ord, V: Data, R: Default> Journal<K, V, R> {
     /// Precedes each change of a row.
     #[inline]
     pub(super) fn note(this: &mut Option<Box<Self>>, key: &K, value: Option<&V>) {
@@ -67,7 +65,7 @@ impl<K: Data + Ord, V: Data> Journal<K, V> {
     }
 }
 
-impl<K: Data + Ord, V: Data> Table<K, V> {
+impl<K: Data + Ord, V: Data, R: Rows<K, V>> TableOf<K, V, R> {
     #[inline]
     pub(super) fn begin_journal(&mut self, saved: &mut Saved) {
         let is_own = self.belongs_to(saved);
@@ -81,14 +79,14 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
 
     #[cold]
     fn add_journal(&mut self, saved: &mut Saved) {
-        let home = Arc::<Home<K, V>>::default();
+        let home = Arc::<Home<K, V, R>>::default();
         self.journal = Some(Box::new(Journal {
             rows: Vec::new(),
             room: COMPACTION_LENGTH_MIN,
             sum: self.sum,
             is_complete: true,
             home: Arc::downgrade(&home),
-            copy_rows: Data::copy_of_value,
+            copy_rows: R::copy_rows,
             frozen: Vec::new(),
         }));
         *saved = Some(Box::new(home));
@@ -102,7 +100,7 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     }
 
     #[inline]
-    fn home(saved: &Saved) -> Option<&Arc<Home<K, V>>> {
+    fn home(saved: &Saved) -> Option<&Arc<Home<K, V, R>>> {
         saved.as_ref()?.downcast_ref()
     }
 
@@ -112,16 +110,17 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         saved: &Saved,
         mut on_row: impl FnMut(&K, Option<&V>, Option<&V>),
     ) -> bool {
-        let take = |it: &Arc<Home<K, V>>| it.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let take =
+            |it: &Arc<Home<K, V, R>>| it.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(table) = Self::home(saved).and_then(take) {
             *self = table;
         }
         let Some(journal) = &mut self.journal else { return false };
         for (key, old) in journal.rows.drain(..).rev() {
-            on_row(&key, self.rows.get(&key), old.as_ref());
+            on_row(&key, self.rows.row(&key).map(|(_, value)| value), old.as_ref());
             match old {
-                Some(value) => self.rows.insert(key, value),
-                None => self.rows.remove(&key),
+                Some(value) => self.rows.set_row(key, value, |_, _| {}),
+                None => self.rows.take_row(&key),
             };
         }
         self.sum = journal.sum;
@@ -129,9 +128,9 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
     }
 }
 
-impl<K, V> Table<K, V> {
+impl<K, V, R: Default> TableOf<K, V, R> {
     /// A table of the state keeps its rows for its home, and returns copies.
-    pub(super) fn into_rows(mut self) -> BTreeMap<K, V> {
+    pub(super) fn into_rows(mut self) -> R {
         let journal = self.journal.as_ref().filter(|it| it.home.strong_count() > 0);
         journal.and_then(|it| (it.copy_rows)(&self.rows)).unwrap_or_else(|| {
             self.journal = None;
@@ -140,7 +139,7 @@ impl<K, V> Table<K, V> {
     }
 }
 
-impl<K, V> Drop for Table<K, V> {
+impl<K, V, R: Default> Drop for TableOf<K, V, R> {
     fn drop(&mut self) {
         if let Some(home) = self.journal.as_ref().and_then(|it| it.home.upgrade()) {
             *home.lock().unwrap_or_else(PoisonError::into_inner) = Some(std::mem::take(self));

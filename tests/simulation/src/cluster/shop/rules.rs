@@ -10,7 +10,8 @@ use cluster_service::StateHasher;
 use derive::{Data, State};
 use serde::{Deserialize, Serialize};
 use typed::{
-    Context, Events, Index, IndexedTable, OnTimer, Options, Previous, QueryContext, Service, Timers,
+    Context, Events, HashTable, Index, IndexedTable, OnTimer, Options, Previous, QueryContext,
+    Service, Timers,
 };
 
 use super::journal::{self, Journal};
@@ -289,6 +290,8 @@ pub(super) struct Shop<A: Address> {
     reminders: Timers<u64>,
     /// Grows and shrinks, so that a checkpoint serves one handler or several.
     recent: Vec<u64>,
+    /// The step at which each of a few values was last drawn.
+    drawn: HashTable<u8, u64>,
     fees: u64,
     steps: u64,
     /// The digest before the last step, mixed with that step.
@@ -298,8 +301,8 @@ pub(super) struct Shop<A: Address> {
 impl<A: Address> Default for Shop<A> {
     fn default() -> Self {
         let orders = IndexedTable::from_iter([(0, Order::new(1))]);
-        let (journal, holds, reminders, recent) = Default::default();
-        Self { orders, journal, holds, reminders, recent, fees: 0, steps: 0, history: 0 }
+        let (journal, holds, reminders, recent, drawn) = Default::default();
+        Self { orders, journal, holds, reminders, recent, drawn, fees: 0, steps: 0, history: 0 }
     }
 }
 
@@ -307,6 +310,7 @@ impl<A: Address> Shop<A> {
     fn mark(&self) -> Mark {
         let hasher = StateHasher::new().hash(self.history).hash(self.fees);
         let hasher = self.recent.iter().fold(hasher, |hasher, it| hasher.hash(*it));
+        let hasher = self.drawn.values().fold(hasher, |hasher, it| hasher.hash(*it));
         let hasher = (self.orders.iter())
             .fold(hasher, |hasher, (&seat, order)| order.add_to(hasher.word(seat.into())));
         let holds = self.orders.by(ByDeadline::<A>(PhantomData)).range(..).count();
@@ -327,6 +331,8 @@ impl<A: Address> Shop<A> {
         self.history ^= context.try_random_bytes().map_or(0, u64::from_le_bytes);
         self.history = journal::enter(&mut self.journal, self.steps, self.history);
         self.recent.resize(self.steps as usize % 80, self.history);
+        self.drawn.insert(self.history as u8 % 16, self.steps);
+        self.drawn.remove(&(self.steps as u8 % 16));
         let receipt = Receipt { command, has_fee, before, after: self.mark() };
         context.emit(&receipt).expect("a receipt is short, and has only integers");
         receipt
