@@ -314,17 +314,26 @@ impl Numbered {
             return self.on_epoch(opened);
         }
         match (self.stage, marked) {
-            (_, Some((marked, _))) if marked.header.client != self.client => Answer::Foreign,
-            (Stage::Open(opened), Some((marked, payload))) if marked.epoch == opened.epoch => {
-                self.on_answer(marked.header, opened.first - 1, payload)
-            }
-            // An answer from an earlier epoch: it belongs to a message that an earlier `Numbered`
-            // with the same client name sent in this session.
-            (_, Some(_)) => Answer::Nothing,
+            (_, Some((marked, payload))) => self.on_marked(marked, payload),
             (Stage::Open(_), None) => Answer::Foreign,
             (Stage::Opening { .. } | Stage::WithoutEpochs, None) => {
                 self.on_unmarked_message(message)
             }
+        }
+    }
+
+    /// Handles one of the answers that the service has joined.
+    #[doc(hidden)]
+    #[inline]
+    pub fn on_marked<'a>(&mut self, marked: Marked<AnswerHeader>, payload: &'a [u8]) -> Answer<'a> {
+        match &self.stage {
+            _ if marked.header.client != self.client => Answer::Foreign,
+            Stage::Open(opened) if marked.epoch == opened.epoch => {
+                self.on_answer(marked.header, opened.first - 1, payload)
+            }
+            // An answer from an earlier epoch: it belongs to a message that an earlier `Numbered`
+            // with the same client name sent in this session.
+            _ => Answer::Nothing,
         }
     }
 

@@ -2,7 +2,13 @@
 
 use std::task::Waker;
 
+use smallvec::SmallVec;
+
 use super::ConnectionError;
+
+/// An answer on its way to the caller. A short one is allocated only there, because memory that
+/// one thread allocates and another frees takes the slow paths of the allocator.
+pub(crate) type Payload = SmallVec<[u8; 128]>;
 
 /// Identifies a call. Later calls have higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,11 +17,17 @@ pub(crate) struct CallId {
     index: usize,
 }
 
+/// The library would copy a short one byte by byte.
+#[inline]
+pub(crate) fn into_vec(payload: Payload) -> Vec<u8> {
+    if payload.spilled() { payload.into_vec() } else { payload.to_vec() }
+}
+
 #[derive(Default)]
 pub(crate) struct CallState {
     pub(crate) waker: Option<Waker>,
     pub(crate) has_slot: bool,
-    pub(crate) answer: Option<Result<Vec<u8>, ConnectionError>>,
+    pub(crate) answer: Option<Result<Payload, ConnectionError>>,
 }
 
 #[derive(Default)]

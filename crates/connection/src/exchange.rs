@@ -8,8 +8,10 @@ use cluster_client::session_loop::Messages;
 use runtime::{Nanos, Work};
 use wire::numbered::{
     AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
+    answers,
 };
 
+use super::calls::Payload;
 use super::mailbox::WorkerEvent;
 use super::message_queue::MessageQueue;
 use super::pace::Pace;
@@ -125,6 +127,16 @@ impl Exchange {
         timestamp: i64,
         message: &[u8],
     ) -> Result<(), ConnectionError> {
+        if let Some((numbering, joined)) = self.numbering.as_mut().zip(answers::decode(message)) {
+            for (marked, payload) in joined {
+                if let Answer::Executed { number, payload } =
+                    numbering.numbered.on_marked(marked, payload)
+                {
+                    self.events.push(numbering.answer_event(number, payload));
+                }
+            }
+            return Ok(());
+        }
         if self.numbering.is_none() && message == NOT_NUMBERED {
             return Err(ConnectionError::ServiceNeedsNumbers);
         }
@@ -144,9 +156,7 @@ impl Exchange {
         numbering.attachment_replies += u32::from(is_attachment_reply);
         match numbering.numbered.on_message(message) {
             Answer::Executed { number, payload } => {
-                let number = numbering.number_offset + number.cast_unsigned();
-                let answer = Received::Answer { number, payload: payload.into() };
-                self.events.push(WorkerEvent::Received(answer));
+                self.events.push(numbering.answer_event(number, payload));
             }
             Answer::Foreign if numbering.is_for_earlier_name(message) => {}
             Answer::Foreign => self.events.push(foreign()),
@@ -230,6 +240,14 @@ impl Numbering {
         work
     }
 
+    #[inline]
+    fn answer_event(&self, number: i64, payload: &[u8]) -> WorkerEvent {
+        WorkerEvent::Answer(
+            self.number_offset + number.cast_unsigned(),
+            Payload::from_slice(payload),
+        )
+    }
+
     /// Ends the handshake if `message` shows whether the service uses numbered messages.
     fn check_handshake(&mut self, message: &[u8]) -> Result<(), ConnectionError> {
         let Some(handshake) = &mut self.handshake else { return Ok(()) };
@@ -311,11 +329,11 @@ mod tests {
         let mut empty_service = Deduplication::default();
         (0..3).for_each(|_| round_trip(&mut exchange, &mut empty_service));
         let expected = [
-            Received::Unanswered { number: 1 },
-            Received::Unanswered { number: 2 },
-            Received::Answer { number: 3, payload: b"c".to_vec() },
+            WorkerEvent::Received(Received::Unanswered { number: 1 }),
+            WorkerEvent::Received(Received::Unanswered { number: 2 }),
+            WorkerEvent::Answer(3, Payload::from_slice(b"c")),
         ];
-        assert_eq!(exchange.events, expected.map(WorkerEvent::Received));
+        assert_eq!(exchange.events, expected);
     }
 
     #[test]

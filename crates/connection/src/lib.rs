@@ -182,8 +182,7 @@ impl ClusterConnection {
         if !self.is_numbered {
             return Err(ConnectionError::RequestWithoutNumbers);
         }
-        let call = Call::new(&self.mailbox);
-        call.submit_request(message).await?;
+        let call = Call::request(&self.mailbox, message).await?;
         Ok(PendingAnswer { call, timeout: self.timeout })
     }
 
@@ -372,7 +371,7 @@ impl PendingAnswer {
 impl Future for PendingAnswer {
     type Output = Result<Vec<u8>, ConnectionError>;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         self.call.poll_answer(context)
     }
 }

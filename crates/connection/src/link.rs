@@ -8,6 +8,7 @@ use cluster_client::{
 };
 use runtime::point::is_bug_injected;
 use runtime::{Nanos, Now, Work};
+use wire::numbered::answers::BATCHES_PARAMETER;
 
 use super::ConnectOptions;
 use super::agent::{Failure, Host, RETRY_INTERVAL};
@@ -105,7 +106,7 @@ impl Target {
             ingress_channel: format!("aeron:udp?term-length={ingress_term_length}|elastic=true"),
             ingress_endpoints: self.ingress_endpoints.clone(),
             egress_channel: format!(
-                "aeron:udp?endpoint={local_endpoint}|elastic=true{}",
+                "aeron:udp?endpoint={local_endpoint}|elastic=true|{BATCHES_PARAMETER}=true{}",
                 egress_term_parameter.unwrap_or_default()
             ),
             message_timeout: attempt_timeout.min(defaults.message_timeout),

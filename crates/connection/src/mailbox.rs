@@ -10,12 +10,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::mem;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use cluster_client::LogIdentity;
 use runtime::Nanos;
 
-use super::calls::{CallId, Calls};
+use super::calls::{CallId, Calls, Payload, into_vec};
 use super::inbox::Inbox;
 use super::message_queue::MessageQueue;
 use super::query::QueryTable;
@@ -32,8 +32,10 @@ pub(crate) enum WorkerEvent {
     Open {
         longest_message: usize,
     },
-    /// An answer, another message or an event. The answer to a request goes to the caller that made
-    /// the request. Everything else goes to the inbox.
+    /// The answer to the message with this number. It goes to the caller that has made the request,
+    /// or else to the inbox.
+    Answer(u64, Payload),
+    /// Another message or an event. If it takes the place of an answer, it goes the same way.
     Received(Received),
     /// The driver has taken a message without a number.
     Offered,
@@ -206,35 +208,46 @@ impl State {
                 self.longest_message = Some(longest_message);
                 self.wake_all();
             }
+            WorkerEvent::Answer(number, payload) => self.on_answer(number, payload, now),
             WorkerEvent::Received(received) => self.on_received(received, now),
             WorkerEvent::Offered => self.finish_message(now),
             WorkerEvent::Refused => self.window.on_refused(now),
         }
     }
 
+    fn on_answer(&mut self, number: u64, payload: Payload, now: Nanos) {
+        self.window.on_length(payload.len());
+        self.finish_message(now);
+        match self.take_request(number) {
+            Some(id) => self.complete(id, Ok(payload)),
+            None => self.add_to_inbox(Received::Answer { number, payload: into_vec(payload) }),
+        }
+    }
+
     fn on_received(&mut self, received: Received, now: Nanos) {
-        if let Received::Answer { payload, .. } = &received {
-            self.window.on_length(payload.len());
-        }
-        if let Received::Answer { number, .. }
-        | Received::Unanswered { number }
-        | Received::AnswerTooLong { number, .. } = received
-        {
-            self.finish_message(now);
-            if let Some(id) = self.take_request(number) {
-                // If the call was dropped, its answer is discarded.
-                let Some(call) = self.calls.get_mut(id) else { return };
-                call.answer = Some(match received {
-                    Received::Answer { payload, .. } => Ok(payload),
-                    Received::AnswerTooLong { length, max, .. } => {
-                        Err(ConnectionError::AnswerTooLong { length, max })
-                    }
-                    _ => Err(ConnectionError::Forgotten),
-                });
-                self.wakers_to_call.extend(call.waker.take());
-                return;
+        let (number, error) = match received {
+            Received::Unanswered { number } => (number, ConnectionError::Forgotten),
+            Received::AnswerTooLong { number, length, max } => {
+                (number, ConnectionError::AnswerTooLong { length, max })
             }
+            _ => return self.add_to_inbox(received),
+        };
+        self.finish_message(now);
+        match self.take_request(number) {
+            Some(id) => self.complete(id, Err(error)),
+            None => self.add_to_inbox(received),
         }
+    }
+
+    #[inline]
+    fn complete(&mut self, id: CallId, answer: Result<Payload, ConnectionError>) {
+        // If the call was dropped, its answer is discarded.
+        let Some(call) = self.calls.get_mut(id) else { return };
+        call.answer = Some(answer);
+        self.wakers_to_call.extend(call.waker.take());
+    }
+
+    fn add_to_inbox(&mut self, received: Received) {
         self.inbox.push(received);
         self.wake(|state| &mut state.waiting_for_inbox);
     }
@@ -293,6 +306,21 @@ impl State {
         Some(Ok(self.last_number))
     }
 
+    /// Like `accept`. If the message `is_request`, its answer goes to this call.
+    fn submit(
+        &mut self,
+        id: CallId,
+        message: &[u8],
+        is_request: bool,
+    ) -> Option<Result<Accepted, ConnectionError>> {
+        Some(self.accept(id, message)?.map(|number| {
+            if is_request {
+                self.requests.push_back((number, id));
+            }
+            Accepted { number, must_wake: mem::take(&mut self.is_worker_asleep) }
+        }))
+    }
+
     /// Wakes the calls in one of the sets of waiting calls, and empties the set.
     fn wake(&mut self, set: impl FnOnce(&mut Self) -> &mut BTreeSet<CallId>) {
         for id in mem::take(set(self)) {
@@ -311,16 +339,23 @@ impl State {
     }
 }
 
+struct Accepted {
+    number: u64,
+    must_wake: bool,
+}
+
 /// One call of a method of the connection. Dropping it removes the call from the mailbox.
 pub(crate) struct Call {
     mailbox: Arc<Mailbox>,
     id: CallId,
+    /// Whether it has left the mailbox already.
+    has_ended: bool,
 }
 
 impl Call {
     pub(crate) fn new(mailbox: &Arc<Mailbox>) -> Self {
         let id = mailbox.with_state(|state| state.calls.add());
-        Self { mailbox: Arc::clone(mailbox), id }
+        Self { mailbox: Arc::clone(mailbox), id, has_ended: false }
     }
 
     pub(crate) fn mailbox(&self) -> &Mailbox {
@@ -347,37 +382,51 @@ impl Call {
         self.submit(message, false).await
     }
 
-    /// Submits a message whose answer goes to [`Call::poll_answer`].
-    pub(crate) async fn submit_request(&self, message: &[u8]) -> Result<u64, ConnectionError> {
-        self.submit(message, true).await
+    /// Submits a message whose answer goes to [`Call::poll_answer`]. Unless the window is full,
+    /// that takes the lock once.
+    pub(crate) async fn request(
+        mailbox: &Arc<Mailbox>,
+        message: &[u8],
+    ) -> Result<Self, ConnectionError> {
+        let (id, accepted) = mailbox.with_state(|state| {
+            let id = state.calls.add();
+            (id, state.submit(id, message, true))
+        });
+        let call = Self { mailbox: Arc::clone(mailbox), id, has_ended: false };
+        match accepted {
+            Some(accepted) => call.on_accepted(accepted?),
+            None => call.submit(message, true).await?,
+        };
+        Ok(call)
     }
 
     async fn submit(&self, message: &[u8], is_request: bool) -> Result<u64, ConnectionError> {
-        let mut must_wake = false;
-        let accepted = self.retry_until(|state| {
-            let result = state.accept(self.id, message)?;
-            if let (Ok(number), true) = (&result, is_request) {
-                state.requests.push_back((*number, self.id));
-            }
-            must_wake = result.is_ok() && mem::take(&mut state.is_worker_asleep);
-            Some(result)
-        });
-        let number = accepted.await?;
+        let accepted = self.retry_until(|state| state.submit(self.id, message, is_request)).await;
+        accepted.map(|it| self.on_accepted(it))
+    }
+
+    fn on_accepted(&self, Accepted { number, must_wake }: Accepted) -> u64 {
         if must_wake {
             self.mailbox.wake_worker();
         }
-        Ok(number)
+        number
     }
 
+    /// Ends the call with its answer, so that a second wait fails at once.
     pub(crate) fn poll_answer(
-        &self,
+        &mut self,
         context: &Context<'_>,
     ) -> Poll<Result<Vec<u8>, ConnectionError>> {
-        self.poll(context, |state| match &mut state.calls.get_mut(self.id)?.answer {
-            // Takes the answer and stores an error, so that a second wait fails at once.
-            Some(answer) => Some(mem::replace(answer, Err(ConnectionError::Closed))),
-            None => state.error_if_ended(),
-        })
+        if self.has_ended {
+            return Poll::Ready(Err(ConnectionError::Closed));
+        }
+        let ended =
+            ready!(self.poll(context, |state| match state.calls.get_mut(self.id)?.answer {
+                Some(_) => state.calls.remove(self.id).map(Ok),
+                None => state.error_if_ended(),
+            }))?;
+        self.has_ended = true;
+        Poll::Ready(ended.answer.unwrap_or(Err(ConnectionError::Closed)).map(into_vec))
     }
 
     pub(crate) async fn receive(&self) -> Result<Received, ConnectionError> {
@@ -429,6 +478,9 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
+        if self.has_ended {
+            return;
+        }
         // The call's waker is dropped here, after the lock is released.
         let _call = self.mailbox.with_state(|state| {
             state.waiting_for_slot.remove(&self.id);
@@ -469,7 +521,7 @@ mod tests {
     }
 
     fn answer(number: u64, length: usize) -> WorkerEvent {
-        WorkerEvent::Received(Received::Answer { number, payload: vec![0; length] })
+        WorkerEvent::Answer(number, vec![0; length].into())
     }
 
     fn poll_once<F: Future>(future: Pin<&mut F>) -> Option<F::Output> {
@@ -497,10 +549,27 @@ mod tests {
     #[test]
     fn the_answer_to_a_cancelled_request_is_discarded() {
         let mailbox = open_mailbox(1);
-        assert_eq!(poll_once(pin!(Call::new(&mailbox).submit_request(b"1"))), Some(Ok(1)));
+        assert!(matches!(poll_once(pin!(Call::request(&mailbox, b"1"))), Some(Ok(_))));
         deliver(&mailbox, answer(1, 0));
         assert_eq!(poll_once(pin!(Call::new(&mailbox).receive())), None);
         mailbox.with_state(|state| assert!(state.used_slots == 0 && state.requests.is_empty()));
+    }
+
+    #[test]
+    fn a_request_waits_for_a_slot_and_gets_its_answer_once() {
+        let mailbox = open_mailbox(1);
+        assert_eq!(poll_once(send(&mailbox, b"1").as_mut()), Some(1));
+        let mut request = pin!(Call::request(&mailbox, b"2"));
+        assert!(poll_once(request.as_mut()).is_none());
+        deliver(&mailbox, answer(1, 0));
+        let mut call = poll_once(request).unwrap().unwrap();
+        let mut poll = || call.poll_answer(&Context::from_waker(Waker::noop()));
+        assert_eq!((poll(), deliver(&mailbox, answer(2, 3))), (Poll::Pending, vec![b"2".to_vec()]));
+        assert_eq!(
+            [poll(), poll()],
+            [Ok(vec![0; 3]), Err(ConnectionError::Closed)].map(Poll::Ready)
+        );
+        mailbox.with_state(|state| assert_eq!(state.used_slots, 0));
     }
 
     #[test]

@@ -32,6 +32,8 @@
 //! The client recognises the version of the service by the answer.
 
 #[doc(hidden)]
+pub mod answers;
+#[doc(hidden)]
 pub mod attachment;
 #[doc(hidden)]
 pub mod batch;
@@ -222,6 +224,7 @@ impl AnswerHeader {
 
 impl Marked<RequestHeader> {
     /// The header as bytes.
+    #[inline]
     #[must_use]
     pub fn encode(&self) -> [u8; MARKED_HEADER_LENGTH] {
         let RequestHeader { client, number, acknowledged } = self.header;
@@ -229,6 +232,7 @@ impl Marked<RequestHeader> {
     }
 
     /// Splits a message into header and payload; `None` if it has no mark or impossible numbers.
+    #[inline]
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
         let ([client, number, acknowledged, epoch], payload) = split_marked(REQUEST_SEED, message)?;
@@ -240,6 +244,7 @@ impl Marked<RequestHeader> {
 
 impl Marked<AnswerHeader> {
     /// The header as bytes.
+    #[inline]
     #[must_use]
     pub fn encode(&self) -> [u8; MARKED_HEADER_LENGTH] {
         let AnswerHeader { client, number, .. } = self.header;
@@ -247,6 +252,7 @@ impl Marked<AnswerHeader> {
     }
 
     /// Splits an answer into header and payload; `None` if it has no mark.
+    #[inline]
     #[must_use]
     pub fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
         let ([client, number, status, epoch], payload) = split_marked(ANSWER_SEED, message)?;
@@ -315,6 +321,7 @@ const OPENED_SEED: u64 = 0xf318_6cb7_5ea2_09d4;
 
 /// The checksum over the words of a header. `seed` depends on the kind of header. The
 /// factor is an odd number with evenly mixed bits: 2^64 divided by the golden ratio.
+#[inline]
 fn compute_mark<const WORDS: usize>(seed: u64, words: [i64; WORDS]) -> i64 {
     let mixed = words.iter().fold(seed, |mark, word| {
         let mark = (mark ^ word.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -343,20 +350,22 @@ fn to_bytes<const WORDS: usize, const LENGTH: usize>(words: [i64; WORDS]) -> [u8
 }
 
 /// Encodes the mark, then the words.
+#[inline(always)]
 fn encode_with_mark<const WORDS: usize, const LENGTH: usize>(
     seed: u64,
     words: [i64; WORDS],
 ) -> [u8; LENGTH] {
     const { assert!(LENGTH == 8 * (WORDS + 1)) };
     let mut bytes = [0; LENGTH];
-    let all = core::iter::once(compute_mark(seed, words)).chain(words);
-    for (target, word) in bytes.chunks_exact_mut(8).zip(all) {
+    bytes[..8].copy_from_slice(&compute_mark(seed, words).to_le_bytes());
+    for (target, word) in bytes[8..].chunks_exact_mut(8).zip(words) {
         target.copy_from_slice(&word.to_le_bytes());
     }
     bytes
 }
 
 /// Splits a message into its first words and the rest.
+#[inline(always)]
 fn split_words<const WORDS: usize>(message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
     let (header, payload) = message.split_at_checked(8 * WORDS)?;
     let mut words = [0; WORDS];
@@ -367,6 +376,7 @@ fn split_words<const WORDS: usize>(message: &[u8]) -> Option<([i64; WORDS], &[u8
 }
 
 /// Splits a message into the words after the mark and the rest; `None` if the mark is wrong.
+#[inline(always)]
 fn split_marked<const WORDS: usize>(seed: u64, message: &[u8]) -> Option<([i64; WORDS], &[u8])> {
     let ([received_mark], rest) = split_words(message)?;
     let (words, payload) = split_words(rest)?;

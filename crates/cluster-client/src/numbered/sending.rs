@@ -1,15 +1,13 @@
 //! Decides which messages of the window are sent, and puts them into batches. Unless a message is
 //! overdue, that takes time only for the new ones.
 
+use wire::numbered::batch::BATCH_LENGTH_MAX;
 use wire::numbered::{
     EpochOpened, HEADER_LENGTH, MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader, batch,
 };
 use wire::time::Nanos;
 
 use super::{Numbered, Stage, WindowEntry};
-
-/// Longest batch in bytes: with its headers it fills one frame of the default MTU.
-const BATCH_LENGTH_MAX: usize = 1_344;
 
 impl Numbered {
     /// Sets whether [`Numbered::poll_send`] may send several messages as one. Pass

@@ -4,6 +4,7 @@
 //! `log_reader` reads the log and passes the events to the host. The host uses the driver only to
 //! open the channels to clients.
 
+mod answers;
 mod disk;
 pub(crate) mod failures;
 mod held;
@@ -461,6 +462,7 @@ impl Host {
         // A follower shows its state only between entries, so one receipt does for the batch.
         let has_receipts_work = self.has_receipts_work;
         self.has_receipts_work &= self.event.role == Role::Leader || self.gate.receipt().is_some();
+        self.sessions.begin_batch(session);
         for (header, payload) in batch {
             message.clear();
             message.extend_from_slice(&header.encode());
@@ -468,6 +470,7 @@ impl Host {
             self.event.position.0 += 1;
             self.deliver(session, &message);
         }
+        self.sessions.end_batch();
         self.batched_message = Some(message);
         if std::mem::replace(&mut self.has_receipts_work, has_receipts_work) != has_receipts_work {
             self.after_command(self.event.position);

@@ -4,8 +4,11 @@
 use client::{Handle, OfferError, Pending, Publication};
 use runtime::Nanos;
 use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader};
+use wire::numbered::answers::BATCHES_PARAMETER;
 use wire::position::StreamId;
+use wire::uri::ChannelUri;
 
+use super::answers::Answers;
 use super::held::Held;
 use crate::cluster::{Egress, SendError};
 use crate::interface::message_claim::MessageClaim;
@@ -37,6 +40,7 @@ pub(crate) struct Sessions {
     /// Whether a publication may be pending. While this is false, `poll` skips its search.
     has_pending: bool,
     pub(crate) held: Held,
+    answers: Answers,
     /// The handlers that have failed in the present call of the service.
     pub(super) failed_handlers: Vec<(i64, Option<String>)>,
 }
@@ -47,6 +51,8 @@ pub(crate) struct Session {
     pub(crate) response_channel: Vec<u8>,
     pub(crate) principal: Vec<u8>,
     publication: PublicationState,
+    /// Whether the client reads joined answers. Known once the publication is requested.
+    reads_batches: bool,
 }
 
 /// State of the publication to the client.
@@ -72,6 +78,7 @@ impl Session {
             response_channel,
             principal,
             publication: PublicationState::None,
+            reads_batches: false,
         }
     }
 
@@ -79,6 +86,7 @@ impl Session {
     /// driver returns the same log buffer to both.
     fn request(&mut self, handle: &Handle, since: Option<Nanos>) {
         let channel = String::from_utf8_lossy(&self.response_channel);
+        self.reads_batches = ChannelUri::parse(&channel).is_ok_and(|it| it.has(BATCHES_PARAMETER));
         let stream_id = StreamId(self.response_stream_id);
         let publication = handle.add_publication(&channel, stream_id);
         self.publication = PublicationState::Pending { publication, since };
@@ -142,6 +150,41 @@ impl Sessions {
         self.sessions.iter_mut().for_each(|session| session.publication = PublicationState::None);
         self.is_waiting = false;
         self.held.clear();
+    }
+
+    /// Precedes the messages of a batch of this session.
+    pub(super) fn begin_batch(&mut self, session: Option<ClusterSessionId>) {
+        self.answers.session = session.filter(|&id| {
+            matches!(self.publication_and_header(id), Ok(Some(_)))
+                && self.ids.binary_search(&id).is_ok_and(|at| self.sessions[at].reads_batches)
+        });
+    }
+
+    pub(super) fn end_batch(&mut self) {
+        self.send_answers();
+        self.answers.session = None;
+    }
+
+    /// Precedes any other message, so that a client gets all in their order. These were answered
+    /// while nothing was held. If the client has no room for them, it repeats its messages.
+    #[inline]
+    fn send_answers(&mut self) {
+        let Some((session, message)) = self.answers.session.zip(self.answers.take()) else {
+            return;
+        };
+        if let Ok(Some((publication, header))) = self.publication_and_header(session) {
+            let _ = offer(publication, &header, &[&message]);
+        }
+        self.answers.reuse(message);
+    }
+
+    /// False if the message has to be sent by itself.
+    fn join_answer(&mut self, parts: &[&[u8]]) -> bool {
+        let is_free = !self.held.takes();
+        is_free && self.answers.add(parts) || {
+            self.send_answers();
+            is_free && self.answers.add(parts)
+        }
     }
 
     /// Sends the messages that have waited for a fingerprint, and may leave now.
@@ -266,6 +309,9 @@ impl Sessions {
 
 impl Egress for Sessions {
     fn send(&mut self, session: ClusterSessionId, parts: &[&[u8]]) -> Result<(), SendError> {
+        if self.answers.session == Some(session) && self.join_answer(parts) {
+            return Ok(());
+        }
         if self.held.takes() {
             return self.send_held(session, parts);
         }
@@ -287,6 +333,7 @@ impl Egress for Sessions {
         session: ClusterSessionId,
         length: usize,
     ) -> Result<MessageClaim<'_>, SendError> {
+        self.send_answers();
         if self.held.takes() {
             return self.claim_held(session, length, Publication::payload_length_max);
         }
@@ -304,6 +351,7 @@ impl Egress for Sessions {
     }
 
     fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
+        self.send_answers();
         if !runtime::point::is_bug_injected("failure-answered-at-once") {
             self.held.hold();
         }

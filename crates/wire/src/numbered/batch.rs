@@ -16,6 +16,9 @@ use super::{
 /// all members accept batches.
 pub const BATCH_DETAIL: &str = "batch=1";
 
+/// Longest batch in bytes: with its headers it fills one frame of the default MTU.
+pub const BATCH_LENGTH_MAX: usize = 1_344;
+
 /// Seed for the mark of a batch: a random number.
 const BATCH_SEED: u64 = 0x6b3a_d95c_17e8_40f2;
 
@@ -73,7 +76,7 @@ impl<'a> Iterator for Batch<'a> {
 impl ExactSizeIterator for Batch<'_> {}
 
 #[inline]
-fn split_payload(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn split_payload(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(u16::from_le_bytes(*length).into())
 }

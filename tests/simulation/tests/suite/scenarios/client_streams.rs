@@ -1,8 +1,10 @@
 //! Scenarios about what clients cost a member, and about clients behind NAT
 //! (docs/clients/client-streams.md).
 
-use cluster_client::{ClusterClient, SessionError};
+use cluster_client::numbered::Numbered;
+use cluster_client::{ClusterClient, EgressEvent, SessionError};
 use runtime::Nanos;
+use wire::numbered::answers;
 
 use super::script::Script;
 
@@ -58,6 +60,38 @@ fn clients_may_send_batches_only_if_the_services_accept_them() {
         let mut fixture = cluster(9, 3, settings);
         fixture.echo(b"hello");
         assert_eq!(fixture.connect().allows_batches(), expected, "{settings}");
+    }
+}
+
+/// The service sends a report before each answer.
+#[test]
+fn answers_are_joined_only_for_a_client_that_reads_them_and_keep_their_order() {
+    for parameter in ["", "|batches=true"] {
+        let mut fixture = cluster(9, 3, "batches yes");
+        fixture.config.egress_channel += parameter;
+        fixture.echo(b"hello");
+        let (mut client, mut kinds) = (fixture.connect(), String::new());
+        let mut numbered = Numbered::new(77, 8, Nanos::from_secs(1));
+        numbered.allow_batches(true);
+        (0..3).for_each(|_| assert!(numbered.submit(b"do").is_ok()));
+        for _ in 0..500 {
+            let now = fixture.step();
+            let _ = client.do_work(now).unwrap();
+            numbered.poll_send(now.mono, |message| client.offer(message).is_ok());
+            client.poll(10, now, |event| {
+                let EgressEvent::Message { payload, .. } = event else { return };
+                let Some(joined) = answers::decode(payload) else {
+                    numbered.on_message(payload);
+                    return kinds.push(if payload == b"a report" { 'r' } else { 's' });
+                };
+                for (header, payload) in joined {
+                    numbered.on_marked(header, payload);
+                    kinds.push('j');
+                }
+            });
+        }
+        let expected = if parameter.is_empty() { "srsrsrs" } else { "srjrjrj" };
+        assert_eq!((kinds.as_str(), numbered.waiting()), (expected, 0));
     }
 }
 
