@@ -110,6 +110,9 @@ struct TransferArguments {
     /// Measure PostgreSQL with two standbys too. The directory has initdb, postgres and pgbench.
     #[arg(long, value_name = "DIRECTORY")]
     postgres: Option<PathBuf>,
+    /// Measure three replicas of TigerBeetle too, with this program and its own benchmark.
+    #[arg(long, value_name = "PROGRAM")]
+    tigerbeetle: Option<PathBuf>,
     /// The number of accounts.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(2..))]
     accounts: u32,
@@ -217,21 +220,28 @@ fn measure_cluster(arguments: &ClusterArguments, program: Program) -> Result<(),
 }
 
 fn measure_transfers(arguments: &TransferArguments, program: Program) -> Result<(), Failure> {
-    let TransferArguments { settings, postgres, accounts } = arguments;
+    let TransferArguments { settings, postgres, tigerbeetle, accounts } = arguments;
     if settings.aeron.is_some() {
         return Err("--aeron: Aeron has no tables, so it cannot run the ledger".into());
     }
-    // PostgreSQL's programs run in another directory.
+    // The rivals' programs run in another directory.
     let postgres = postgres.as_deref().map(std::path::absolute).transpose()?;
     if let Some(path) = postgres.as_ref().filter(|it| !it.join("initdb").is_file()) {
         return Err(
             format!("--postgres {}: expected a directory with initdb", path.display()).into()
         );
     }
+    let tigerbeetle = tigerbeetle.as_deref().map(std::path::absolute).transpose()?;
+    if let Some(path) = tigerbeetle.as_ref().filter(|it| !it.is_file()) {
+        return Err(format!("--tigerbeetle {}: expected its program", path.display()).into());
+    }
+    let rivals =
+        [postgres.map(transfers::Rival::Postgres), tigerbeetle.map(transfers::Rival::TigerBeetle)];
+    let rivals: Vec<_> = rivals.into_iter().flatten().collect();
     let (_directories, config) =
         prepare(&Settings { encrypted: true, ..settings.clone() }, program)?;
     let mut loads = transfers::LOADS.iter().filter(|it| it.title.contains(&settings.only));
-    loads.try_for_each(|load| transfers::run(&config, load, *accounts, postgres.as_deref()))
+    loads.try_for_each(|load| transfers::run(&config, load, *accounts, &rivals))
 }
 
 /// Runs the cases that the user has selected.

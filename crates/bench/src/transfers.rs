@@ -1,10 +1,13 @@
-//! `coracle bench transfers`: a ledger on three synced replicas, in Coracle and in PostgreSQL.
+//! `coracle bench transfers`: a ledger on three synced replicas, in Coracle and in its rivals.
 
 pub(crate) mod ledger;
 mod postgres;
+mod tigerbeetle;
 
-use std::path::Path;
+use std::path::PathBuf;
+use std::process::Command;
 
+use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
 
 use crate::cpu::Usage;
@@ -13,7 +16,7 @@ use crate::report::{self, Better, Column, Pair, Run};
 use crate::side::Side;
 use crate::{Failure, latency};
 
-const RIVAL: &str = "PostgreSQL";
+const RIVAL_WARM_UP: Nanos = Nanos::from_secs(15);
 const COLUMNS: &[Column] = &[
     Column { name: "transfers/s", better: Better::More },
     Column { name: "p50 ms", better: Better::Less },
@@ -33,6 +36,8 @@ pub(crate) struct Load {
     tasks: u32,
     /// The same for PostgreSQL, from the number of cores.
     connections: fn(usize) -> usize,
+    /// The same for TigerBeetle, and the transfers in each. Its clients join the calls that wait.
+    requests: (u32, u32),
 }
 
 pub(crate) static LOADS: [Load; 4] = [
@@ -41,6 +46,7 @@ pub(crate) static LOADS: [Load; 4] = [
         batch: 1,
         is_keyed: false,
         tasks: 1_000,
+        requests: (1, 1_000),
         connections: |cores| 16 * cores,
     },
     Load {
@@ -48,6 +54,7 @@ pub(crate) static LOADS: [Load; 4] = [
         batch: 1,
         is_keyed: true,
         tasks: 1_000,
+        requests: (1, 1_000),
         connections: |cores| 16 * cores,
     },
     Load {
@@ -55,12 +62,43 @@ pub(crate) static LOADS: [Load; 4] = [
         batch: 1_000,
         is_keyed: false,
         tasks: 8,
+        requests: (2, 8_000),
         connections: |cores| cores,
     },
-    Load { title: "one at a time", batch: 1, is_keyed: false, tasks: 1, connections: |_| 1 },
+    Load {
+        title: "one at a time",
+        batch: 1,
+        is_keyed: false,
+        tasks: 1,
+        requests: (1, 1),
+        connections: |_| 1,
+    },
 ];
 
-/// Measures a load in pairs, and prints the table. `postgres` has the programs of PostgreSQL.
+/// Another system, with the place of its programs.
+pub(crate) enum Rival {
+    Postgres(PathBuf),
+    TigerBeetle(PathBuf),
+}
+
+impl Rival {
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::Postgres(_) => "PostgreSQL",
+            Self::TigerBeetle(_) => "TigerBeetle",
+        }
+    }
+
+    fn measure(&self, config: &BenchConfig, load: &Load, accounts: u32) -> Result<Run, Failure> {
+        match self {
+            Self::Postgres(programs) => postgres::measure(config, load, accounts, programs),
+            Self::TigerBeetle(program) => tigerbeetle::measure(config, load, accounts, program),
+        }
+    }
+}
+
+/// Measures a load in rounds, and prints the table. Each rival's run is paired with that of Coracle
+/// in the same round.
 ///
 /// # Errors
 /// A process fails, or an audit finds other transfers than those that were acknowledged.
@@ -68,25 +106,39 @@ pub(crate) fn run(
     config: &BenchConfig,
     load: &Load,
     accounts: u32,
-    postgres: Option<&Path>,
+    rivals: &[Rival],
 ) -> Result<(), Failure> {
     let (title, header) = (load.title, report::header(COLUMNS));
     (config.print)(format_args!(
         "{title}, {accounts} accounts\nthree synced replicas keep each transfer on disk, under its \
-         id and both accounts; each run is audited\n{header}"
+         id and both accounts\n{header}"
     ))?;
-    let mut pairs = Vec::new();
+    let sides: Vec<_> = [None].into_iter().chain(rivals.iter().map(Some)).collect();
+    let mut runs = vec![Vec::new(); sides.len()];
     for number in 1..=config.pairs {
         pairs::wait_for_quiet(config.quiet_timeout)?;
-        let rival = || postgres.map(|it| postgres::measure(config, load, accounts, it)).transpose();
-        // The first side alternates, so that a machine that gets warm or noisy favours neither.
-        let first = if number % 2 == 0 { Some(rival()?) } else { None };
-        let coracle = Some(measure(config, load, accounts)?);
-        let pair = Pair { coracle, encrypted: None, rival: first.map_or_else(rival, Ok)? };
-        (config.print)(format_args!("{}", report::pair_rows(number, &pair, RIVAL, |_| "")))?;
-        pairs.push(pair);
+        // The first side changes, so that a machine that gets warm or noisy favours none.
+        for index in (0..sides.len()).map(|it| (it + number - 1) % sides.len()) {
+            let (name, run) = match sides[index] {
+                None => ("Coracle", measure(config, load, accounts)?),
+                Some(rival) => (rival.name(), rival.measure(config, load, accounts)?),
+            };
+            let alone = Pair { coracle: None, encrypted: None, rival: Some(run.clone()) };
+            (config.print)(format_args!("{}", report::pair_rows(number, &alone, name, |_| "")))?;
+            runs[index].push(run);
+        }
     }
-    (config.print)(format_args!("{}\n", report::summary(&pairs, RIVAL, COLUMNS)))
+    for (side, own) in sides.iter().zip(&runs).skip(usize::from(!rivals.is_empty())) {
+        let pair = |(coracle, own): (&Run, &Run)| Pair {
+            coracle: Some(coracle.clone()),
+            encrypted: None,
+            rival: side.map(|_| own.clone()),
+        };
+        let pairs: Vec<_> = runs[0].iter().zip(own).map(pair).collect();
+        let name = side.map_or("", Rival::name);
+        (config.print)(format_args!("{}\n", report::summary(&pairs, name, COLUMNS)))?;
+    }
+    Ok(())
 }
 
 fn measure(config: &BenchConfig, load: &Load, accounts: u32) -> Result<Run, Failure> {
@@ -118,4 +170,14 @@ fn measure(config: &BenchConfig, load: &Load, accounts: u32) -> Result<Run, Fail
 fn row(rate: f64, times: &Histogram<u64>, usage: Usage) -> Run {
     let [p50, p99, max] = [0.5, 0.99, 1.0].map(|it| times.value_at_quantile(it) as f64 / 1e6);
     Run { values: vec![rate, p50, p99, max, usage.own * 1e6 / rate], usage }
+}
+
+/// Runs a program to its end, and returns what it has printed.
+fn output(command: &mut Command) -> Result<String, Failure> {
+    let name = command.get_program().display().to_string();
+    let output = command.output().map_err(|error| format!("{name}: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_string())
 }

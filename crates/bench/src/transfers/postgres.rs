@@ -13,14 +13,13 @@ use coracle::os;
 use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
 
-use super::Load;
 use super::ledger::{AMOUNT, OVERDRAFT};
+use super::{Load, RIVAL_WARM_UP, output};
 use crate::cpu::{self, Sample};
 use crate::pairs::BenchConfig;
 use crate::report::Run;
 use crate::{Failure, latency};
 
-const WARM_UP: Nanos = Nanos::from_secs(15);
 const START_TIMEOUT: Nanos = Nanos::from_secs(120);
 /// The user and group `nobody`, as which root runs the servers. They refuse to run as root.
 const NOBODY: u32 = 65_534;
@@ -50,7 +49,7 @@ pub(super) fn measure(
 ) -> Result<Run, Failure> {
     let servers = Servers::start(programs, config.disk.join("postgres"))?;
     servers.create_ledger(accounts)?;
-    let warm_up = config.warm_up.unwrap_or(WARM_UP);
+    let warm_up = config.warm_up.unwrap_or(RIVAL_WARM_UP);
     servers.load(load, accounts, warm_up, "warm")?;
     let sample = || Ok::<_, Failure>((Sample::take(cpu::family()?)?, os::clock::now_mono()));
     let (before, start) = sample()?;
@@ -196,14 +195,4 @@ impl Drop for Servers<'_> {
         }
         let _ = fs::remove_dir_all(&self.directory);
     }
-}
-
-/// Runs a program to its end, and returns what it has printed.
-fn output(command: &mut Command) -> Result<String, Failure> {
-    let name = command.get_program().display().to_string();
-    let output = command.output().map_err(|error| format!("{name}: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("{name}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_string())
 }
