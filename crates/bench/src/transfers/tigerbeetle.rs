@@ -59,7 +59,7 @@ pub(super) fn measure(
     let (end, all, after) = sample_after(config.duration)?;
     let mut times = latency::histogram()?;
     // It prints whole milliseconds, rounded down.
-    all[earlier.len()..].iter().for_each(|it| times.saturating_record(it * 1_000_000 + 500_000));
+    all[earlier.len()..].iter().try_for_each(|it| times.record(it * 1_000_000 + 500_000))?;
     let transfers = times.len() * u64::from(load.requests.1);
     Ok(super::row(transfers as f64 * 1e9 / (end - start).0 as f64, &times, after.since(before)))
 }
