@@ -30,12 +30,13 @@ impl Awake {
         images: impl Iterator<Item = &'a Image> + Clone,
         old: Option<Box<Self>>,
     ) -> Option<Box<Self>> {
+        let next = old.as_ref().map_or(0, |it| it.next);
         let (listener, sleeps) = match old {
             Some(old) => (old.listener, old.sleeping),
             None => (Listener::new(images.clone().find_map(Image::bell)?), Vec::new()),
         };
         let mut sleeps: BTreeMap<_, _> = sleeps.into_iter().map(|(_, id, it)| (id, it)).collect();
-        let mut awake = Self { polled: Vec::new(), sleeping: Vec::new(), listener, next: 0 };
+        let mut awake = Self { polled: Vec::new(), sleeping: Vec::new(), listener, next };
         for (index, id) in images.map(Image::correlation_id).enumerate() {
             match sleeps.remove(&id) {
                 Some(sleep) => awake.sleeping.push((index, id, sleep)),

@@ -31,6 +31,8 @@ pub struct Subscription {
     /// Index of the image that the next poll begins with. It changes with each poll, so that a busy
     /// image does not block the others.
     next: usize,
+    /// Takes the place of `next` once. It is no index, because images may come and go until then.
+    named_first: Option<CorrelationId>,
     awake: Option<Box<Awake>>,
     /// Whether the images or their order may have changed since `awake` was set.
     is_awake_stale: bool,
@@ -72,6 +74,7 @@ impl Subscription {
             images: Vec::new(),
             closed_images: Vec::new(),
             next: 0,
+            named_first: None,
             awake: None,
             is_awake_stale: false,
             has_unannounced: false,
@@ -111,15 +114,19 @@ impl Subscription {
         mut poll: impl FnMut(&mut Image, usize) -> usize,
     ) -> usize {
         self.update();
+        let named = self.named_first.take();
+        let named =
+            named.and_then(|id| self.images.iter().position(|it| it.image.correlation_id() == id));
         if self.images.len() > ALL_POLLED_MAX {
             if std::mem::take(&mut self.is_awake_stale) {
                 self.awake = Awake::new(self.images.iter().map(|it| &it.image), self.awake.take());
             }
             if let Some(awake) = &mut self.awake {
+                named.into_iter().for_each(|index| awake.begin_next_poll_at(index));
                 return awake.poll((&mut self.images, |entry| &mut entry.image), limit, poll);
             }
         }
-        let first = if self.next < self.images.len() { self.next } else { 0 };
+        let first = named.unwrap_or(if self.next < self.images.len() { self.next } else { 0 });
         self.next = first + 1;
         let mut done = 0;
         let (before, after) = self.images.split_at_mut(first);
@@ -135,10 +142,7 @@ impl Subscription {
     /// Lets the next poll begin with the image that has this correlation id.
     #[doc(hidden)]
     pub fn begin_next_poll_at(&mut self, image: CorrelationId) {
-        if let Some(index) = self.images.iter().position(|it| it.image.correlation_id() == image) {
-            self.next = index;
-            self.awake.iter_mut().for_each(|awake| awake.begin_next_poll_at(index));
-        }
+        self.named_first = Some(image);
     }
 
     /// Adds new images and removes closed ones, without polling.

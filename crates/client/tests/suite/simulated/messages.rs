@@ -259,6 +259,18 @@ fn a_poll_begins_with_the_image_that_the_caller_has_named() {
     assert_eq!(poll_texts(&mut subscription, 1), ["a"]);
 }
 
+#[test]
+fn the_named_image_stays_first_when_another_one_closes() {
+    let (mut fixture, publications, mut subscription) = two_images();
+    let mut third = fixture.exclusive_publication();
+    third.offer(b"c").unwrap();
+    subscription.update();
+    subscription.begin_next_poll_at(publications[1].registration_id());
+    fixture.driver.unlink(publications[0].registration_id(), subscription.registration_id());
+    fixture.step();
+    assert_eq!(poll_texts(&mut subscription, 1), ["b"]);
+}
+
 /// The image events since the last call. Each has the correlation id of its image, and true if the
 /// image has become available, false if it has become unavailable.
 fn events(subscription: &mut Subscription) -> Vec<(bool, i64)> {
