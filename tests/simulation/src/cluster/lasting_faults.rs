@@ -290,6 +290,7 @@ impl SimulationRun {
             for member in 0..self.members.len() {
                 self.add_host_fault(member, HostFault::SlowSyncs(sync_time));
             }
+            self.liveness.second_snapshot_time = Nanos(10 * sync_time.0);
             // A snapshot and a new segment each take several syncs in a row.
             (format!("{} ({} ms)", kind.name(), sync_time.as_millis()), Nanos(20 * sync_time.0))
         };

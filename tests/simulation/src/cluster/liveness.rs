@@ -31,6 +31,8 @@ const OBSERVATION_MARGIN: Nanos = Nanos::from_secs(2);
 const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(25);
 /// Time in which a run with purges passes a stuck member by several segments and snapshots.
 const LOG_GROWTH_TIME: Nanos = Nanos::from_secs(7);
+/// A catch-up carries one receiver window in this time, if the window is what limits it.
+const WINDOW_TIME: Nanos = Nanos::from_millis(20);
 /// A run fails if its sound members have not run for long enough within this time.
 const VERDICT_TIME_MAX: Nanos = Nanos::from_secs(90);
 
@@ -47,6 +49,14 @@ pub(super) struct Liveness {
     in_service_since: Option<Nanos>,
     /// When a sick leader was last seen in a snapshot.
     sick_snapshot_at: Option<Nanos>,
+    /// When any leader was last seen in a snapshot, and in the one before.
+    snapshots_at: [Option<Nanos>; 2],
+    is_in_snapshot: bool,
+    /// How much longer a request may wait that meets a second snapshot by all members. The messages
+    /// that have waited for the first may be enough log for another.
+    pub(super) second_snapshot_time: Nanos,
+    /// Whether a request needs that time now.
+    is_overdue: bool,
     /// Since when all sound members run, and a sick leader keeps one of them out of service.
     exclusion_since: Option<Nanos>,
     /// The leader and its term, if all members are equally slow.
@@ -103,9 +113,10 @@ impl SimulationRun {
             let span = purge_time.max(it.liveness.bound(Nanos(0)) + OBSERVATION_MARGIN);
             let is_over =
                 |at| it.world.elapsed() > at + span && it.liveness.exclusion_since.is_none();
-            it.liveness.faults.is_empty() || since.is_some_and(is_over)
+            it.liveness.faults.is_empty() || since.is_some_and(is_over) && !it.liveness.is_overdue
         };
         let end = began + VERDICT_TIME_MAX.max(self.liveness.wait_max + WAIT_MAX + WAIT_MAX);
+        let end = end + self.liveness.second_snapshot_time;
         self.operate_until(|it| is_decided(it) || it.world.elapsed() > end)?;
         if is_decided(self) {
             return Ok(());
@@ -133,6 +144,14 @@ impl SimulationRun {
         }
     }
 
+    /// How long the member that is furthest behind needs for its catch-up through the window.
+    pub(super) fn catch_up_time(&self) -> Nanos {
+        let views = self.checker.views();
+        let commits = || views.iter().map(|it| it.commit);
+        let lag = commits().max().zip(commits().min()).map_or(0, |(most, least)| most - least);
+        Nanos(WINDOW_TIME.0 * (lag / i64::from(self.plan.receiver_window.max(1))))
+    }
+
     /// How many sound members run and have completed their election.
     fn sound_members_in_service(&self) -> usize {
         let views = self.checker.views();
@@ -150,10 +169,15 @@ impl SimulationRun {
         let now = self.world.elapsed();
         let running = self.sound_members().into_iter().filter(|&it| self.members[it].id.is_some());
         let has_majority = running.count() >= self.plan.quorum();
-        let is_in_sick_snapshot = self.checker.leader().is_some_and(|leader| {
-            self.lasting.sick.contains(&leader) && self.checker.views()[leader].is_in_snapshot
-        });
+        let is_in_snapshot =
+            self.checker.leader().is_some_and(|it| self.checker.views()[it].is_in_snapshot);
+        let is_in_sick_snapshot = is_in_snapshot && self.is_leader_sick();
         let liveness = &mut self.liveness;
+        let was_in_snapshot = std::mem::replace(&mut liveness.is_in_snapshot, is_in_snapshot);
+        if is_in_snapshot {
+            liveness.snapshots_at =
+                [Some(now), liveness.snapshots_at[usize::from(was_in_snapshot)]];
+        }
         liveness.sick_snapshot_at =
             liveness.sick_snapshot_at.max(is_in_sick_snapshot.then_some(now));
         liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
@@ -165,7 +189,10 @@ impl SimulationRun {
         if !self.lasting.sick.is_empty() {
             liveness.longest_wait = liveness.longest_wait.max(Some(wait));
         }
-        (wait > liveness.bound(submitted)).then(|| {
+        liveness.is_overdue = wait > liveness.bound(submitted);
+        let meets_two = liveness.snapshots_at[1] >= Some(submitted);
+        let extra = if meets_two { liveness.second_snapshot_time } else { Nanos(0) };
+        (wait > liveness.bound(submitted) + extra).then(|| {
             format!(
                 "I-36: no answer to a {request} for {} ms from a sound majority",
                 wait.as_millis()

@@ -259,7 +259,7 @@ impl SimulationRun {
 
     /// Ends all faults. Then waits, for at most `timeout`, until all messages are answered and all
     /// members have committed and applied the whole log. Returns without an error after that time
-    /// if the run is hostile.
+    /// if the run is hostile. A member that is far behind gets more time.
     pub(super) fn heal(&mut self, timeout: Nanos) -> Result<(), Failure> {
         self.log("faults end");
         self.end_lasting_faults();
@@ -285,7 +285,7 @@ impl SimulationRun {
         lock(&self.oracle).service_faults.poison(&[], 0);
         lock(&self.oracle).service_faults.end_snapshot_faults();
         lock(&self.oracle).contents.oversized_messages_until = Nanos(0);
-        let began = self.world.elapsed();
+        let (began, catch_up_time) = (self.world.elapsed(), self.catch_up_time());
         // Pauses cannot be ended early, so the recovery time is measured from the end of the last
         // one.
         let pause_ends = self.members.iter().map(|member| member.paused_until);
@@ -319,7 +319,7 @@ impl SimulationRun {
                 self.upgrade_all();
                 return self.heal(timeout);
             }
-            if has_timed_out {
+            if waited >= timeout + catch_up_time {
                 let violation =
                     format!("I-20: {} ms after healing: {}", waited.as_millis(), reasons);
                 return Err(self.failure(violation));
