@@ -237,7 +237,8 @@ impl Numbering {
         if let Some(handshake) = &mut self.handshake {
             handshake.awaits_reply |= work.done > 0;
         }
-        work
+        let holding = self.pace.as_ref().filter(|_| unsent.front().is_some());
+        holding.map_or(work, |pace| work.due(pace.slow_at()))
     }
 
     #[inline]

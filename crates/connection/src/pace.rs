@@ -74,9 +74,19 @@ impl Pace {
         self.timed = None;
     }
 
+    /// When a single short message has shown that the cluster is slow. Its answer could only
+    /// confirm that, and may take seconds, for which all other messages would be held back.
+    pub(crate) fn slow_at(&self) -> Nanos {
+        let single = self.timed.as_ref().filter(|it| it.weight == 1 && self.budget < IDLE_BUDGET);
+        single.map_or(Nanos::MAX, |it| it.sent_at + SICK_TIME)
+    }
+
     /// This many messages are still unanswered.
     #[inline]
     pub(crate) fn on_unanswered(&mut self, count: usize, now: Nanos) {
+        if self.slow_at() <= now {
+            self.budget = IDLE_BUDGET;
+        }
         let answered @ 1.. = self.weights.len().saturating_sub(count) else { return };
         self.weight -= self.weights.drain(..answered).sum::<usize>();
         let Some(timed) = &mut self.timed else { return };
@@ -102,7 +112,9 @@ impl Pace {
         if fitting < weight {
             self.budget = self.budget.min(fitting.max(1));
         } else {
-            let most = if self.was_limiting { 4 * self.budget } else { self.budget };
+            // A late single message has raised the budget before its answer.
+            let may_grow = self.was_limiting && (weight > 1 || latency < SICK_TIME);
+            let most = if may_grow { 4 * self.budget } else { self.budget };
             self.budget = fitting.clamp(self.budget, most.max(IDLE_BUDGET));
         }
         self.was_limiting = false;
@@ -160,6 +172,21 @@ mod tests {
             assert!(count <= 7, "{count}");
             now = now + Nanos::from_millis(10 * count as i64);
             pace.on_unanswered(0, now);
+        }
+    }
+
+    #[test]
+    fn other_messages_do_not_wait_for_the_late_answer_to_a_single_short_one() {
+        for (length, is_admitted) in [(100, true), (300_000, false)] {
+            let mut pace = Pace::new();
+            pace.on_sent(length, Nanos(0));
+            pace.on_unanswered(1, SICK_TIME - Nanos(1));
+            assert!(!pace.admits());
+            pace.on_unanswered(1, SICK_TIME);
+            assert_eq!((pace.admits(), pace.slow_at()), (is_admitted, Nanos::MAX));
+            pace.was_limiting = true;
+            pace.on_unanswered(0, Nanos::from_secs(1));
+            assert!(pace.budget <= IDLE_BUDGET);
         }
     }
 
