@@ -18,6 +18,7 @@ pub(crate) mod environment;
 mod fault;
 mod join;
 mod leave;
+mod leftovers;
 mod own_replay;
 mod publication;
 mod reader;
@@ -46,6 +47,7 @@ use environment::{Cleanup, Environment};
 pub use fault::{LogArchiveError, LogFault};
 use join::{ClosingSubscription, LeaderLog};
 use leave::Leave;
+use leftovers::Leftovers;
 use publication::LogPublication;
 use reader::Reader;
 use recording::LogRecording;
@@ -122,6 +124,7 @@ pub struct LogArchive {
     is_task_failed: bool,
     catchups: Catchups,
     cleanup: Cleanup,
+    leftovers: Leftovers,
     snapshot: Option<Box<SnapshotRecording>>,
     requests_to_core: VecDeque<RequestToCore>,
     inputs: Vec<Input<'static>>,
@@ -162,6 +165,7 @@ impl LogArchive {
             is_task_failed: false,
             catchups: Catchups::default(),
             cleanup: Cleanup::default(),
+            leftovers: Leftovers::default(),
             snapshot: None,
             requests_to_core: VecDeque::new(),
             inputs: Vec::new(),
@@ -524,6 +528,7 @@ impl LogArchive {
     fn step(&mut self, now: Now) {
         let environment = &mut self.environment;
         self.cleanup.poll(&mut environment.archive, now);
+        self.leftovers.poll(environment);
         if let Some(fault) = self.catchups.poll(environment) {
             self.queue_fault(fault);
         }

@@ -71,6 +71,11 @@ fn is_key_for_recording(key: &[u8], archive_id: Option<i64>, recording_id: Recor
     archive_id.is_none() || key_archive_id.is_none() || key_archive_id == archive_id
 }
 
+/// The session that is recorded, from the key of a recording's counter.
+pub(super) fn session_of_key(key: &[u8]) -> Option<i32> {
+    field_at(key, 8)
+}
+
 fn field_at<F: Field>(key: &[u8], offset: usize) -> Option<F> {
     Reader::new(key.get(offset..)?).read().ok()
 }
@@ -329,6 +334,7 @@ mod tests {
     fn a_counter_belongs_to_one_recording_of_one_archive() {
         let key = key(5, "10.0.0.1:4000", 9);
         assert!(is_key_for_recording(&key, Some(9), RecordingId(5)));
+        assert_eq!(session_of_key(&key), Some(7));
         assert!(is_key_for_recording(&key, None, RecordingId(5)));
         assert!(!is_key_for_recording(&key, Some(8), RecordingId(5)));
         assert!(!is_key_for_recording(&key, Some(9), RecordingId(6)));

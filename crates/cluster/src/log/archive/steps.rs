@@ -164,6 +164,9 @@ impl LogArchive {
             Ok(None) => {}
             Ok(Some(input)) => self.report(input),
             Err(fault) => {
+                if matches!(self.source, Some(Source::Leader(_))) && !fault.is_fatal() {
+                    self.leftovers.search(&mut self.environment);
+                }
                 self.closing = self.close_source(now);
                 self.on_fault(fault);
             }
