@@ -113,7 +113,7 @@ pub(crate) fn draw(title: &str, lines: &[Line]) -> String {
 
 // Writing to a string cannot fail, so the functions below ignore the result.
 
-fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, content: &str) {
+pub(crate) fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, content: &str) {
     let content = escape(content);
     let _ = writeln!(svg, "<text x='{x:.1}' y='{y:.1}' text-anchor='{anchor}'>{content}</text>");
 }

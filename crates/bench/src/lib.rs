@@ -13,6 +13,7 @@ mod chart;
 mod cluster;
 mod cpu;
 mod disk;
+mod figures;
 mod growth;
 mod ipc;
 mod latency;
@@ -67,6 +68,8 @@ enum Benchmark {
     Cluster(Box<ClusterArguments>),
     /// A ledger: a typed service with encryption, syncs, snapshots and its history on disk.
     Transfers(TransferArguments),
+    /// The main cases in one run, as a page in Markdown with a chart.
+    Figures(FigureArguments),
     /// The time to add a publication or a recording while there are few, and while there are many.
     Growth(Settings),
     /// One process of a measurement; started by `coracle bench` itself.
@@ -107,6 +110,23 @@ struct ClusterArguments {
 struct TransferArguments {
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    ledger: LedgerArguments,
+}
+
+#[derive(clap::Args)]
+#[command(mut_arg("seconds", |it| it.default_value("60")), mut_arg("encrypted", |it| it.hide(true)))]
+struct FigureArguments {
+    /// Where figures.md and figures.svg are written.
+    directory: PathBuf,
+    #[command(flatten)]
+    settings: Settings,
+    #[command(flatten)]
+    ledger: LedgerArguments,
+}
+
+#[derive(clap::Args)]
+struct LedgerArguments {
     /// Measure PostgreSQL with two standbys too. The directory has initdb, postgres and pgbench.
     #[arg(long, value_name = "DIRECTORY")]
     postgres: Option<PathBuf>,
@@ -177,6 +197,12 @@ pub fn run(arguments: &Arguments, print: Print, create_keys: CreateKeys) -> Resu
         Benchmark::Growth(settings) => measure(settings, &growth::CASES, program),
         Benchmark::Cluster(arguments) => measure_cluster(arguments, program),
         Benchmark::Transfers(arguments) => measure_transfers(arguments, program),
+        Benchmark::Figures(FigureArguments { directory, settings, ledger }) => {
+            let rivals = rivals(ledger)?;
+            let (_directories, config) =
+                prepare(&Settings { encrypted: true, ..settings.clone() }, program)?;
+            figures::run(config, settings, (ledger.accounts, &rivals), directory)
+        }
         Benchmark::Role { name, options } => roles::run(name, options),
     }
 }
@@ -220,10 +246,19 @@ fn measure_cluster(arguments: &ClusterArguments, program: Program) -> Result<(),
 }
 
 fn measure_transfers(arguments: &TransferArguments, program: Program) -> Result<(), Failure> {
-    let TransferArguments { settings, postgres, tigerbeetle, accounts } = arguments;
+    let TransferArguments { settings, ledger } = arguments;
     if settings.aeron.is_some() {
         return Err("--aeron: Aeron has no tables, so it cannot run the ledger".into());
     }
+    let rivals = rivals(ledger)?;
+    let (_directories, config) =
+        prepare(&Settings { encrypted: true, ..settings.clone() }, program)?;
+    let mut loads = transfers::LOADS.iter().filter(|it| it.title.contains(&settings.only));
+    loads.try_for_each(|load| transfers::run(&config, load, ledger.accounts, &rivals).map(drop))
+}
+
+fn rivals(arguments: &LedgerArguments) -> Result<Vec<transfers::Rival>, Failure> {
+    let LedgerArguments { postgres, tigerbeetle, .. } = arguments;
     // The rivals' programs run in another directory.
     let postgres = postgres.as_deref().map(std::path::absolute).transpose()?;
     if let Some(path) = postgres.as_ref().filter(|it| !it.join("initdb").is_file()) {
@@ -237,11 +272,7 @@ fn measure_transfers(arguments: &TransferArguments, program: Program) -> Result<
     }
     let rivals =
         [postgres.map(transfers::Rival::Postgres), tigerbeetle.map(transfers::Rival::TigerBeetle)];
-    let rivals: Vec<_> = rivals.into_iter().flatten().collect();
-    let (_directories, config) =
-        prepare(&Settings { encrypted: true, ..settings.clone() }, program)?;
-    let mut loads = transfers::LOADS.iter().filter(|it| it.title.contains(&settings.only));
-    loads.try_for_each(|load| transfers::run(&config, load, *accounts, &rivals))
+    Ok(rivals.into_iter().flatten().collect())
 }
 
 /// Runs the cases that the user has selected.

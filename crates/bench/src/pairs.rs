@@ -86,11 +86,10 @@ impl Sides {
 ///
 /// # Errors
 /// A process of Coracle or Aeron fails.
-pub(crate) fn run(case: &Case, config: &BenchConfig, sides: Sides) -> Result<(), Failure> {
+pub(crate) fn run(case: &Case, config: &BenchConfig, sides: Sides) -> Result<Vec<Pair>, Failure> {
     let Case { title, topology, columns, measure } = case;
     (config.print)(format_args!("{title}{}\n{topology}\n", config.title_suffix))?;
-    run_pairs(config, sides, columns, measure, |_| "")?;
-    Ok(())
+    run_pairs(config, sides, columns, measure, |_| "")
 }
 
 /// Measures all pairs, and prints a table: one row for each run, followed by the medians. The row

@@ -147,6 +147,13 @@ pub(crate) fn median_values(runs: &[&Run]) -> Option<Vec<f64>> {
     Some((0..columns).map(|at| median(&column(&runs, at))).collect())
 }
 
+/// The median, lowest and highest ratio in the first column; `None` without a rival.
+pub(crate) fn first_ratios(pairs: &[Pair], columns: &[Column]) -> Option<[f64; 3]> {
+    let ratios: Vec<Vec<f64>> = pairs.iter().filter_map(|pair| pair.ratios(columns)).collect();
+    let sorted = column(&ratios.iter().map(Vec::as_slice).collect::<Vec<_>>(), 0);
+    Some([median(&sorted), *sorted.first()?, *sorted.last()?])
+}
+
 /// The values of all runs in the column with index `at`, in ascending order.
 fn column(runs: &[&[f64]], at: usize) -> Vec<f64> {
     let mut values: Vec<f64> = runs.iter().filter_map(|run| run.get(at).copied()).collect();

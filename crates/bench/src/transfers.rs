@@ -17,7 +17,7 @@ use crate::side::Side;
 use crate::{Failure, latency};
 
 const RIVAL_WARM_UP: Nanos = Nanos::from_secs(15);
-const COLUMNS: &[Column] = &[
+pub(crate) const COLUMNS: &[Column] = &[
     Column { name: "transfers/s", better: Better::More },
     Column { name: "p50 ms", better: Better::Less },
     Column { name: "p99 ms", better: Better::Less },
@@ -89,6 +89,21 @@ impl Rival {
         }
     }
 
+    /// The option that names this rival, without its path.
+    pub(crate) const fn flag(&self) -> &'static str {
+        match self {
+            Self::Postgres(_) => "--postgres DIRECTORY",
+            Self::TigerBeetle(_) => "--tigerbeetle PROGRAM",
+        }
+    }
+
+    pub(crate) fn version(&self) -> Result<String, Failure> {
+        match self {
+            Self::Postgres(it) => output(Command::new(it.join("postgres")).arg("--version")),
+            Self::TigerBeetle(program) => output(Command::new(program).arg("version")),
+        }
+    }
+
     fn measure(&self, config: &BenchConfig, load: &Load, accounts: u32) -> Result<Run, Failure> {
         match self {
             Self::Postgres(programs) => postgres::measure(config, load, accounts, programs),
@@ -98,7 +113,7 @@ impl Rival {
 }
 
 /// Measures a load in rounds, and prints the table. Each rival's run is paired with that of Coracle
-/// in the same round.
+/// in the same round. Returns the pairs of each rival, or else Coracle's runs under an empty name.
 ///
 /// # Errors
 /// A process fails, or an audit finds other transfers than those that were acknowledged.
@@ -107,7 +122,7 @@ pub(crate) fn run(
     load: &Load,
     accounts: u32,
     rivals: &[Rival],
-) -> Result<(), Failure> {
+) -> Result<Vec<(&'static str, Vec<Pair>)>, Failure> {
     let (title, header) = (load.title, report::header(COLUMNS));
     (config.print)(format_args!(
         "{title}, {accounts} accounts\nthree synced replicas keep each transfer on disk, under its \
@@ -128,6 +143,7 @@ pub(crate) fn run(
             runs[index].push(run);
         }
     }
+    let mut all = Vec::new();
     for (side, own) in sides.iter().zip(&runs).skip(usize::from(!rivals.is_empty())) {
         let pair = |(coracle, own): (&Run, &Run)| Pair {
             coracle: Some(coracle.clone()),
@@ -137,8 +153,9 @@ pub(crate) fn run(
         let pairs: Vec<_> = runs[0].iter().zip(own).map(pair).collect();
         let name = side.map_or("", Rival::name);
         (config.print)(format_args!("{}\n", report::summary(&pairs, name, COLUMNS)))?;
+        all.push((name, pairs));
     }
-    Ok(())
+    Ok(all)
 }
 
 fn measure(config: &BenchConfig, load: &Load, accounts: u32) -> Result<Run, Failure> {

@@ -21,6 +21,22 @@ fn the_ledger_passes_its_audit_with_keys_and_events() {
 }
 
 #[test]
+fn the_page_of_figures_has_the_measured_case_and_no_path() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
+    command.args("bench figures --accounts 1000 --pairs 1 --seconds 1 --warm-up 1".split(' '));
+    let output = command.args(["--only", "at a time"]).arg(directory.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let read = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
+    let page = read("figures.md");
+    let headings: Vec<_> = page.lines().filter_map(|it| it.strip_prefix("## ")).collect();
+    assert_eq!(headings, ["Transfers", "Round trip of an echo"]);
+    assert!(page.contains("| one at a time | Coracle | "), "{page}");
+    assert!(!page.contains(directory.path().to_str().unwrap()), "{page}");
+    assert!(read("figures.svg").contains(">one at a time</text>"));
+}
+
+#[test]
 #[ignore = "needs PostgreSQL, whose programs POSTGRES_BIN names"]
 fn both_ledgers_pass_their_audits_under_each_load() {
     let programs = std::env::var("POSTGRES_BIN").unwrap();
