@@ -101,7 +101,7 @@ impl Section {
     }
 }
 
-/// Measures, and writes the files after each case, so that a run that is stopped leaves its figures.
+/// Measures, and writes the files after each case, so that a stopped run leaves its figures.
 ///
 /// # Errors
 /// A process fails, or the files cannot be written.

@@ -115,7 +115,8 @@ struct TransferArguments {
 }
 
 #[derive(clap::Args)]
-#[command(mut_arg("seconds", |it| it.default_value("60")), mut_arg("encrypted", |it| it.hide(true)))]
+#[command(mut_arg("seconds", |it| it.default_value("60")))]
+#[command(mut_arg("encrypted", |it| it.hide(true)))]
 struct FigureArguments {
     /// Where figures.md and figures.svg are written.
     directory: PathBuf,
