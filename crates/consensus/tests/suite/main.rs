@@ -18,5 +18,4 @@ mod phases;
 mod progress;
 mod same_actions;
 mod termination;
-mod unsynced_leader;
 mod world;
