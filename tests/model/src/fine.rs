@@ -44,6 +44,7 @@ impl World {
             (true, EventKey::Expire),
             (true, EventKey::Append),
             (true, EventKey::RecordOwn),
+            (true, EventKey::WriteOwn),
             (setup.has_crashes, EventKey::Restart),
             (setup.has_snapshots, EventKey::Snapshot),
             // `Close(true)`: the leader closed its publication in an orderly shutdown.

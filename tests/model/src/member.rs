@@ -102,6 +102,7 @@ impl MemberState {
                 publication.entries.iter().for_each(|known| word(entry(known)));
             }
             word(-5 - i64::from(agent.is_publication_recorded));
+            word(agent.written as i64);
             // Hashes the members as a set of bits, because a renaming changes the order of the
             // members.
             word(agent.replays.iter().map(|&member| 1 << new_id(member)).sum());
@@ -183,7 +184,8 @@ impl MemberState {
         if still_leads && !after.readable_log().starts_with(&before.readable_log()) {
             return Some(format!("I-2: leader {} changed its log", after.id));
         }
-        if after.commit_position() > after.disk.log.len() && after.core.loss().is_none() {
+        let written = after.disk.log.len().max(after.agent.written);
+        if after.commit_position() > written && after.core.loss().is_none() {
             return Some(format!(
                 "commits {} entries, but the disk has {:?}",
                 after.commit_position(),

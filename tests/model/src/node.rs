@@ -142,6 +142,9 @@ pub struct Agent {
     pub publication: Option<Publication>,
     /// The member's archive records this publication.
     pub is_publication_recorded: bool,
+    /// The log index up to which the archive has written the publication without a sync; 0 if it
+    /// has synced all that it has written.
+    pub written: usize,
     /// Followers to which this leader replays its recording. The model fills this set only if
     /// [`Setup::has_late_stop_catchup`] is true.
     pub replays: BTreeSet<usize>,
@@ -190,6 +193,8 @@ pub enum Event {
     Append,
     /// The member, as leader, records the next entry of its own publication.
     RecordOwn,
+    /// The member, as leader, writes all of its own publication, but does not sync it yet.
+    WriteOwn,
     /// The member records the next entry of another member's log.
     RecordRemote(Entry),
     /// The image of the live log becomes available.

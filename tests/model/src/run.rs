@@ -9,8 +9,9 @@
 //! Ids such as P1 or H4 are rules of docs/internals/election.md.
 
 use consensus::{
-    ArchiveAction, ArchiveInput, ClusterSessionId, ElectionState, Input, KnownMemberships,
-    LeadershipTermId, LogEvent, Outcome, PeerAction, PeerMessage, Persist, RecordingId, TermRecord,
+    ArchiveAction, ArchiveInput, ClusterSessionId, ElectionState, Extension, Input,
+    KnownMemberships, LeadershipTermId, LogEvent, Outcome, PeerAction, PeerMessage, Persist,
+    RecordingId, TermRecord,
 };
 use wire::position::Position;
 use wire::time::{Nanos, Now};
@@ -112,6 +113,7 @@ impl<'a> Run<'a> {
             Event::Snapshot => return self.take_snapshot(),
             Event::Append => return self.append_message(),
             Event::RecordOwn => return self.record_own_entry(),
+            Event::WriteOwn => return self.write_own_entries(),
             Event::RecordRemote(entry) => self.record_entry(*entry),
             Event::Join => {
                 let Some(image) = &mut self.node.agent.image else { return false };
@@ -157,8 +159,8 @@ impl<'a> Run<'a> {
         let node = &mut self.node;
         let commit_position = node.core.commit_position();
         let Some(last_committed) = index_of(commit_position).checked_sub(1) else { return false };
-        let log = node.readable_log();
-        let Some(entry) = log.get(last_committed) else { return false };
+        // The request for a snapshot is an entry that a leader has to record itself (L5).
+        let Some(entry) = node.disk.log.get(last_committed) else { return false };
         if node.disk.snapshot.is_some_and(|(_, position)| position >= commit_position.0) {
             return false;
         }
@@ -195,11 +197,41 @@ impl<'a> Run<'a> {
         true
     }
 
-    /// Adds an entry to the recording.
-    fn record_entry(&mut self, entry: Entry) {
+    /// Writes the member's own publication without a sync. Returns false if that adds nothing.
+    fn write_own_entries(&mut self) -> bool {
+        let Node { agent, disk, core, .. } = &mut self.node;
+        let end = agent.publication.as_ref().map_or(0, Publication::end);
+        if !core.is_leading() || end <= disk.log.len().max(agent.written) {
+            return false;
+        }
+        agent.written = end;
+        let now = self.node.time();
+        self.node.core.handle_extension(now, Extension::Written(position_of(end)));
+        self.handle_and_tick(&Input::Tick);
+        true
+    }
+
+    /// Syncs what the archive has written, as it does before a recording stops.
+    fn sync_written(&mut self) {
+        let log = self.node.readable_log();
+        while self.node.agent.written > 0 {
+            self.add_crash_point();
+            self.sync_entry(log[self.node.disk.log.len()]);
+        }
+    }
+
+    fn sync_entry(&mut self, entry: Entry) {
         self.node.disk.log.push(entry);
+        if self.node.agent.written <= self.node.disk.log.len() {
+            self.node.agent.written = 0;
+        }
         self.node.on_log_changed();
         self.add_crash_point();
+    }
+
+    /// Adds an entry to the recording.
+    fn record_entry(&mut self, entry: Entry) {
+        self.sync_entry(entry);
         let end = self.node.disk.log.len();
         self.handle_and_tick(&Input::Recorded(position_of(end)));
         if self.node.agent.replication.is_some_and(|replication| replication.stop <= end) {
@@ -374,7 +406,9 @@ impl<'a> Run<'a> {
         let agent = &mut self.node.agent;
         match action {
             ArchiveAction::LeaveLog => {
-                *agent = Agent::default();
+                self.sync_written();
+                self.node.agent = Agent::default();
+                let recorded = position_of(self.node.disk.log.len());
                 return Some(ArchiveInput::LogLeft { recorded });
             }
             ArchiveAction::CreatePublication { position } => {

@@ -82,6 +82,17 @@ fn members_with_equal_digests_react_alike_in_fine_steps_of_two_terms() {
 }
 
 #[test]
+fn followers_commit_what_their_leader_has_only_written() {
+    let setup = Setup { is_coarse: false, has_crashes: false, ..Setup::new(1, 2) };
+    let (search, report) = run(setup);
+    assert_eq!(report.verdict, Verdict::Exhausted);
+    let is_ahead = |it: &MemberState| it.commit_position > it.node.disk.log.len();
+    let mut states = (0..search.len()).map(|index| search.state(index));
+    assert!(states.any(|state| (0..3).any(|it| is_ahead(search.world.member(&state, it)))));
+    assert!(violation(setup.without("commit").unwrap()).contains("commits"));
+}
+
+#[test]
 fn the_check_fails_without_the_promise_to_a_candidate() {
     let setup = Setup::new(2, 1).without("v1").unwrap();
     assert!(violation(setup).contains("which the leader of term 1 lacks"));

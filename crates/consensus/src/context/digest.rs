@@ -115,6 +115,7 @@ impl DigestWriter<'_> {
         self.position(log.recorded);
         self.position(log.position);
         self.maybe_position(leads.then_some(log.published));
+        self.maybe_position(Some(log.written).filter(|written| *written > log.recorded));
         self.word(log.session_id.filter(|_| leads).map_or(-1, i64::from));
     }
 

@@ -52,8 +52,8 @@ impl Context {
         assert!(term.max(promised) <= candidate, "the candidate term lags in {term:?}: {now:?}");
         // A disk may lose what was committed earlier, but that shows only once the log is closed.
         if last.committed < committed && self.config.rules.commit_within_recorded {
-            let end = self.log.recorded.min(self.log.position);
-            assert!(committed <= end, "{committed:?} is committed, {end:?} recorded and applied");
+            let end = self.log.recorded.max(self.log.written).min(self.log.position);
+            assert!(committed <= end, "{committed:?} is committed, {end:?} written and applied");
         }
         if let [.., older, newer] = self.log.terms.records() {
             let is_in_order = older.term < newer.term && older.base <= newer.base;

@@ -109,10 +109,10 @@ impl Context {
 
     /// Whether nothing was committed under a proposed membership, and nothing ever will be.
     ///
-    /// Only the proposer knows that. A leader commits only what it has recorded. So if the
-    /// proposer's recording has no entries of the proposal's term, the proposer has committed none.
-    /// It then drops the proposal when it next stores memberships. The other members learn of this
-    /// from its next introduction, which does not list the proposal any more.
+    /// Only the proposer knows that. A leader records the first entry of its term before it commits
+    /// any (L5). So if the proposer's recording has no entries of the proposal's term, the proposer
+    /// has committed none. It then drops the proposal when it next stores memberships. The other
+    /// members learn of this from its next introduction, which does not list the proposal any more.
     fn has_ended(&self, proposed: &Membership) -> bool {
         let Some(proposer) = proposed.by else { return false };
         let incarnation = proposed.incarnation_of(proposer);

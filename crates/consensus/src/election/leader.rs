@@ -458,9 +458,9 @@ impl Leader {
         let own = self.is_durable.then_some(recorded);
         let timeout = ctx.wait(Wait::Heartbeat);
         let reported = ctx.members.quorum_position(own, ctx.now.mono, timeout, ctx.config.quorum());
-        // A quorum of followers may have recorded more than this leader, which never commits beyond
-        // its own recording.
-        self.quorum_position = reported.min(own.unwrap_or(Position(0)));
+        // A quorum of followers may have recorded more than this leader (L5).
+        let limit = own.map_or(Position(0), |own| own.max(ctx.log.commit_limit()));
+        self.quorum_position = reported.min(limit);
         if self.quorum_position >= self.base || !rules.l2_count_own_term_only {
             let committed = self.quorum_position.min(ctx.log.position);
             if committed < ctx.log.committed() && self.quorum_fell_at != Some(ctx.log.committed()) {

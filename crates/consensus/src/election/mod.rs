@@ -222,7 +222,9 @@ fn on_log_left(ctx: &mut Context, recorded: Position) -> Election {
     let repaired_end = ctx.holes.repaired_end.take().filter(|_| recorded == ctx.log.recorded);
     let recorded = repaired_end.unwrap_or(recorded);
     if recorded < ctx.log.committed() && ctx.loss.is_none() {
-        ctx.halt(Halt::RecordingLost { recorded, committed: ctx.log.committed() });
+        // The sync of what only the followers had recorded has failed (L5), which loses nothing.
+        let lost = Halt::RecordingLost { recorded, committed: ctx.log.committed() };
+        ctx.halt(if recorded >= ctx.log.recorded { Halt::Storage } else { lost });
         return Election::Halted;
     }
     ctx.log.recorded = recorded;

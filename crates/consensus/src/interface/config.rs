@@ -188,7 +188,7 @@ pub struct Rules {
     /// The membership of a new leader replaces the earlier ones only when an entry of the leader's
     /// term is committed. Winning the election is not enough.
     pub settle_by_commit: bool,
-    /// A leader never commits beyond its own recording.
+    /// A leader counts itself only for what it has recorded, and commits only what it has written.
     pub commit_within_recorded: bool,
     /// The candidate term is stored, and binds this member after a restart.
     pub vote_saved: bool,

@@ -63,6 +63,9 @@ pub enum Extension<'a> {
     /// The leader's log ends here, with padding. An entry that does not fit into a term buffer
     /// leaves that behind, although it is not appended.
     Padded(Position),
+    /// The leader's archive has written its log up to here, and will sync that before the recording
+    /// stops. A quorum of followers can commit this part before that sync.
+    Written(Position),
     /// How far services and driver are. A stalled leader may begin an election upon this.
     Observation(&'a Observation),
     /// The report of another member about its progress.
@@ -119,6 +122,7 @@ impl Consensus {
             Extension::TransferAck(ack) => self.on_transfer_ack(&ack),
             Extension::ServicePosition(position) => self.set_service_position(position),
             Extension::Padded(end) => self.on_padded(end),
+            Extension::Written(position) => self.on_written(position),
             Extension::Observation(observation) => self.observe_progress(observation, now),
             Extension::Progress(report) => self.on_progress_report(&report, now),
             Extension::Read(message) => self.on_read_message(&message, now.mono),

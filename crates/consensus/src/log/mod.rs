@@ -144,6 +144,12 @@ impl Consensus {
         }
     }
 
+    pub(crate) fn on_written(&mut self, position: Position) {
+        if self.leads() {
+            self.ctx.log.written = position;
+        }
+    }
+
     fn may_read(&self, position: Position) -> bool {
         self.ctx.log.position < position && position <= self.log_limit()
     }
@@ -383,7 +389,9 @@ impl Context {
             None => {
                 let is_due = self.control.is_running()
                     && self.log.position >= termination.position
-                    && self.log.committed() >= termination.position;
+                    && self.log.committed() >= termination.position
+                    // The end of the term is stored then, and must not lie beyond the recording.
+                    && (self.log.recorded >= termination.position || self.loss.is_some());
                 if is_due {
                     self.terminate_services(termination.position);
                 }

@@ -18,6 +18,12 @@ pub(crate) struct Log {
     pub(crate) position: Position,
     /// As the leader: the end of the log publication. The archive may have recorded less.
     pub(crate) published: Position,
+    /// As the leader: how far the archive has written the publication. What it has written outlasts
+    /// the process, and is synced before the recording stops. Only a power cut loses it.
+    pub(crate) written: Position,
+    /// As the leader: the end of the last event of a term or of an operator. This member's other
+    /// files refer to such an entry, so it has to be recorded here before it is committed.
+    pub(crate) awaited: Position,
     committed: Position,
     /// The last timestamp in the log, in units of the cluster's time.
     pub(crate) time: i64,
@@ -39,6 +45,8 @@ impl Log {
             recorded: recovery.recorded,
             position,
             published: recovery.recorded,
+            written: Position(0),
+            awaited: Position(0),
             committed: position,
             time,
             clock: LogClock::default(),
@@ -55,6 +63,11 @@ impl Log {
     /// The commit position: services may read up to it (counter type 203).
     pub(crate) fn committed(&self) -> Position {
         self.committed
+    }
+
+    /// How far this member may commit what a quorum has recorded (L5).
+    pub(crate) fn commit_limit(&self) -> Position {
+        if self.recorded < self.awaited { self.recorded } else { self.recorded.max(self.written) }
     }
 
     /// Raises the commit position, which never falls. Returns whether it rose.
@@ -88,5 +101,6 @@ impl Log {
     pub(crate) fn roll_back(&mut self) {
         self.position = self.committed;
         self.session_id = None;
+        (self.written, self.awaited) = (Position(0), Position(0));
     }
 }

@@ -37,6 +37,9 @@ fn append(
             if matches!(action, LogAction::ClusterAction { .. }) {
                 ctx.fingerprints.on_action(ctx.log.published, position);
             }
+            if let LogAction::ClusterAction { .. } | LogAction::NewLeadershipTerm { .. } = action {
+                ctx.log.awaited = position;
+            }
             ctx.log.on_append(position, timestamp);
             Ok(position)
         }

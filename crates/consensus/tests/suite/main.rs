@@ -18,4 +18,5 @@ mod phases;
 mod progress;
 mod same_actions;
 mod termination;
+mod unsynced_leader;
 mod world;

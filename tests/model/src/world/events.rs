@@ -46,6 +46,8 @@ pub enum EventKey {
     Append,
     /// The member, as leader, records the next entry of its own publication.
     RecordOwn,
+    /// The member, as leader, writes all of its own publication, but does not sync it yet.
+    WriteOwn,
     /// The image of the live log becomes available.
     Join,
 }
@@ -101,6 +103,7 @@ impl World {
             EventKey::Repair(event) => Event::Repair(event),
             EventKey::Append => Event::Append,
             EventKey::RecordOwn => Event::RecordOwn,
+            EventKey::WriteOwn => Event::WriteOwn,
             EventKey::Join => Event::Join,
         }
     }
