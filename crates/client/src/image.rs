@@ -240,8 +240,22 @@ impl Image {
     /// Returns 0 if the channel has `tether=false`, because the publisher could overwrite the block
     /// while the handler reads it.
     pub fn block_poll(&mut self, length_max: usize, on_block: impl FnOnce(Block<'_>)) -> usize {
+        let Ok(length) = self.try_block_poll::<std::convert::Infallible>(length_max, |block| {
+            on_block(block);
+            Ok(())
+        });
+        length
+    }
+
+    /// Like [`Image::block_poll`], but the position stays before a block whose handler fails.
+    #[doc(hidden)]
+    pub fn try_block_poll<E>(
+        &mut self,
+        length_max: usize,
+        on_block: impl FnOnce(Block<'_>) -> Result<(), E>,
+    ) -> Result<usize, E> {
         if self.is_closed() || self.setup.read_mode == ReadMode::Copied {
-            return 0;
+            return Ok(0);
         }
         let length_max = if should_inject(Point::BlockShort) {
             length_max.min(SHORT_BLOCK_LENGTH)
@@ -251,13 +265,15 @@ impl Image {
         let ImageSetup { log, session_id, .. } = &self.setup;
         let (position, session_id) = (self.position, *session_id);
         let term_id = log.term_id_at(position);
+        let mut result = Ok(());
         let length = log.read_block(position, length_max, |bytes| {
-            on_block(Block { bytes, position, session_id, term_id });
+            result = on_block(Block { bytes, position, session_id, term_id });
         });
+        result?;
         // The conversion cannot fail, because a block is not longer than a term. The length is
         // passed in the field `fragments`, because `advance` returns that field.
         let after = position.0 + i64::try_from(length).unwrap_or(0);
-        self.advance(Progress { position: Position(after), fragments: length })
+        Ok(self.advance(Progress { position: Position(after), fragments: length }))
     }
 
     /// Like a controlled poll, but passes copies of the fragments to the handler: see [`ReadMode`].

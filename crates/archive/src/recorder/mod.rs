@@ -223,19 +223,21 @@ impl Recorder {
             let room = usize::try_from(session.writer.room()).unwrap_or(usize::MAX);
             let Some(allowed_length) = session.allowed_length(now) else { continue };
             let limit = self.block_length_max.min(room).min(allowed_length);
-            let mut result = Ok(());
             let writer = &mut session.writer;
             let (segments, files) = (&mut *self.segment_jobs, &self.store.files);
             let (totals, cache_limit) = (&mut self.written, &mut self.cache_limit);
-            let written = session.image.block_poll(limit, |block| {
+            // A leader reads the position of this image to know how far its log is written.
+            let result = session.image.try_block_poll(limit, |block| {
                 let begin = files.io_time();
                 let length = i64::try_from(block.bytes.len()).unwrap_or(i64::MAX);
-                result = writer.write(block.bytes, length, segments);
+                let result = writer.write(block.bytes, length, segments);
                 let end = files.io_time();
                 totals.add(block.bytes.len(), begin, end);
                 cache_limit.on_write(block.bytes.len(), end - begin);
+                result
             });
-            done += usize::from(written > 0);
+            let written = *result.as_ref().unwrap_or(&0);
+            done += usize::from(written > 0 || result.is_err());
             if let Some(rate_limiter) = &mut session.rate_limiter {
                 rate_limiter.on_written(written, now);
             }

@@ -1,8 +1,8 @@
 //! Asks the archive of the source again and again where its log ends.
 //!
-//! A leader commits only what it has recorded itself. So a copy that reaches the end of the
-//! leader's recording has everything that was committed when the backup asked. The answers also
-//! show that the source is alive, which an idle replay does not.
+//! A leader answers a query only when it has recorded all that was committed before. So a copy that
+//! then reaches the end of the leader's recording has everything that was committed when the backup
+//! asked. The answers also show that the source is alive, which an idle replay does not.
 
 use archive_client::{ArchiveClient, Request};
 use consensus::RecordingId;

@@ -452,6 +452,14 @@ impl LogArchive {
         self.recording_id
     }
 
+    /// As the leader: how far the archive has written the log, with or without a sync.
+    pub(crate) fn written(&self) -> Option<Position> {
+        let (Task::Recording(recording), Some(_)) = (&self.task, &self.publication) else {
+            return None;
+        };
+        recording.written(&self.environment.handle)
+    }
+
     /// The start and stop positions of the log's recording, as the archive reported them when the
     /// recording last stopped; `None` if it has never stopped.
     pub(crate) fn stopped_range(&self) -> Option<(Position, Position)> {

@@ -34,6 +34,9 @@ pub(super) fn from_archive(
             core.handle_extension(now, Extension::RecordingId(id));
         }
         held.drain(..).for_each(|input| core.handle(now, input));
+        if let Some(position) = log.written() {
+            core.handle_extension(now, Extension::Written(position));
+        }
     }
     Ok(work)
 }

@@ -1,6 +1,8 @@
 //! Checks the state and the files of all members after each step of the world. The ids I-1, I-2 and
 //! so on name invariants: see docs/internals/invariants.md, "Invariants".
 
+mod commits;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -9,7 +11,7 @@ use runtime::{Nanos, Ports};
 
 use super::LEADERLESS_TIMEOUTS_MAX;
 use super::frames::Disk;
-use super::log_comparison::{as_index, as_position, describe_difference, find_difference};
+use super::log_comparison::{as_index, as_position, find_difference};
 use super::node::{CoreView, leader_timeout};
 use super::oracle::Oracle;
 use super::pieces::Scar;
@@ -33,9 +35,11 @@ struct MemberRecord {
     /// The state at the last check.
     last: CoreView,
     disk: Disk,
-    /// Highest commit position since the disk of the member was last replaced. The log of the
-    /// member must not end before this position, unless the disk is corrupt.
+    /// Highest commit position since the disk of the member was last replaced.
     commit_max: i64,
+    /// How much of that the member has recorded. Its log must not end before this position, unless
+    /// the disk is corrupt.
+    recorded_commit_max: i64,
     /// Whether the log was checked since the last start of the member.
     is_checked_since_start: bool,
     /// Since when the disk counts as corrupt; `None` if it is intact. A restart of the member moves
@@ -102,6 +106,7 @@ impl MemberChecker {
                 last,
                 disk,
                 commit_max: 0,
+                recorded_commit_max: 0,
                 is_checked_since_start: false,
                 corrupt_since,
                 was_corrupt: false,
@@ -265,7 +270,7 @@ impl MemberChecker {
     /// Called when the disk of a member was replaced while the member was down.
     pub(super) fn on_files_lost(&mut self, member: usize) {
         let record = &mut self.members[member];
-        record.commit_max = 0;
+        (record.commit_max, record.recorded_commit_max) = (0, 0);
         record.state_at_disk_loss = Some((record.term_at_exit, record.append_at_exit));
     }
 
@@ -374,7 +379,7 @@ impl MemberChecker {
             record.is_checked_since_start = true;
             self.check_recordings(member);
             let record = &mut self.members[member];
-            let (append, committed) = (view.append, record.commit_max);
+            let (append, committed) = (view.append, record.recorded_commit_max);
             // A member may lose committed entries only if its disk was corrupt. It then recovers
             // them from other members.
             let is_explained = view.has_lost_entries || record.corrupt_since.is_some();
@@ -393,6 +398,7 @@ impl MemberChecker {
         }
         let record = &mut self.members[member];
         record.commit_max = record.commit_max.max(view.commit);
+        record.recorded_commit_max = record.recorded_commit_max.max(view.commit.min(view.append));
         self.recovery_quorum.observe(&view);
         let has_changed = self.settled_voters.as_mut().is_some_and(|it| it.observe(&last, &view));
         lock(&self.oracle).totals.member_changes += u64::from(has_changed);
@@ -429,10 +435,7 @@ impl MemberChecker {
             return;
         }
         if view.commit > view.append && !view.has_lost_entries {
-            let CoreView { commit, append, .. } = view;
-            let violation =
-                format!("I-6: member {member} commits {commit}, but recorded only {append}");
-            lock(&self.oracle).fail(violation);
+            self.check_unrecorded(member, &last, &view);
         }
         if view.commit < last.commit {
             let violation =
@@ -477,93 +480,6 @@ impl MemberChecker {
         {
             lock(&self.oracle).fail(format!("I-4: leader {member} of term {term}: {details}"));
         }
-    }
-
-    /// Checks what a member commits between two positions. Its disk must have these entries, and
-    /// other members must not have committed different ones there (I-3, I-6). If no member has
-    /// committed them before, more than half of the members must have them (I-5).
-    ///
-    /// Disks that may be corrupt are not compared now, but at the end of the run. For I-5, such a
-    /// disk counts as having the entries if its member may have acknowledged them.
-    fn check_commit(&mut self, member: usize, term: i64, from: i64, to: i64) {
-        let committed_end = as_position(self.committed.len());
-        if !self.is_corrupt(member) && !self.has_committed_log(member, from, to) {
-            return;
-        }
-        if to <= committed_end {
-            return;
-        }
-        let may_have_copy = |record: &&MemberRecord| {
-            record.corrupt_since.is_some() && record.acknowledged_position() >= to
-        };
-        let copies_on_corrupt_disks = self.members.iter().filter(may_have_copy).count();
-        let is_corrupt = self.is_corrupt(member);
-        let (mut copies, mut copy_in_same_term, mut lost_copies) = (Vec::new(), None, 0);
-        let voters = self.settled_voters.as_ref().map(|_| lock(&self.members[member].view).voters);
-        let counts = |index: usize| voters.is_none_or(|voters| voters >> index & 1 == 1);
-        let counted = self.members.iter_mut().enumerate().filter(|it| counts(it.0)).map(|it| it.1);
-        for record in counted.filter(|record| record.corrupt_since.is_none()) {
-            let copy = record.disk.log(committed_end, to);
-            // Only a member that is in `term` is certain to have the bytes of that term's leader. A
-            // member that has just started, or that follows another leader, may have other bytes.
-            if lock(&record.view).term == term {
-                copy_in_same_term = copy_in_same_term.or_else(|| copy.clone());
-            }
-            // The leader may count entries that this member acknowledged before its disk was
-            // replaced.
-            let had_entries = record
-                .state_at_disk_loss
-                .is_some_and(|(lost_in, end)| lost_in == term && end >= to);
-            lost_copies += usize::from(copy.is_none() && had_entries);
-            copies.extend(copy);
-        }
-        // The bytes that `member` commits. If the disk of `member` may be corrupt, they are read
-        // from another member in the same term. If no such member has them, they are read from the
-        // disk of `member` after all.
-        let entries = copy_in_same_term
-            .filter(|_| is_corrupt)
-            .or_else(|| self.members[member].disk.log(committed_end, to));
-        let entries = entries.unwrap_or_default();
-        let copies = copies.iter().filter(|it| **it == entries).count()
-            + copies_on_corrupt_disks
-            + lost_copies;
-        let mut oracle = lock(&self.oracle);
-        // Otherwise the size of the quorum follows from the leader's configuration.
-        let configured_members = self.members[self.leader().unwrap_or(member)].configured_members;
-        if copies <= voters.map_or(configured_members, |it| it.count_ones() as usize) / 2 {
-            oracle.fail(format!(
-                "I-5: member {member} commits {committed_end}..{to}, but only {copies} disks \
-                 have these entries"
-            ));
-        }
-        oracle.committed = to;
-        oracle.totals.committed += (to - committed_end).cast_unsigned();
-        self.committed.extend_from_slice(&entries);
-        self.commit_end_by_term.insert(term, to);
-    }
-
-    /// Whether the disk of a member has the entries that the member commits, and no other member
-    /// has committed different ones there. If not, records the violation.
-    fn has_committed_log(&mut self, member: usize, from: i64, to: i64) -> bool {
-        let committed_end = as_position(self.committed.len());
-        let (first, log) = self.members[member].disk.retained_log(from, to);
-        let (begin, end) = (as_index(first), as_index(to.min(committed_end)));
-        let violation = match log {
-            None => format!("I-6: member {member} commits {from}..{to}, which its disk lacks"),
-            Some(_) if first > committed_end => {
-                format!(
-                    "I-6: member {member} commits from {first}, but the committed log ends at \
-                     {committed_end}"
-                )
-            }
-            Some(log) if end > begin && log[..end - begin] != self.committed[begin..end] => {
-                let details = describe_difference(Some(log), &self.committed[begin..end], first);
-                format!("I-3: member {member} commits different entries: {details}")
-            }
-            Some(_) => return true,
-        };
-        lock(&self.oracle).fail(violation);
-        false
     }
 
     /// Describes how the log on a disk differs from the committed log; `None` if it has all of it.

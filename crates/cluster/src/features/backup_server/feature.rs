@@ -40,6 +40,8 @@ impl Feature for Backups {
         let is_active =
             is_serving && member.core.status().election_state() == ElectionState::Closed;
         let timeouts = member.settings.consensus.timeouts;
+        self.committed = member.core.status().commit_position();
+        self.recorded = member.core.status().append_position();
         while let Some(message) = member.peers.next_from_backup() {
             if !is_active && !message.may_be_from_member() {
                 continue;

@@ -20,6 +20,7 @@ use client::{Handle, OfferError, Publication, Resource};
 use consensus::{ClusterSessionId, IdentityState};
 use runtime::{Nanos, Now};
 use wire::cluster::egress::EventCode;
+use wire::position::Position;
 
 pub use crate::transport::peers::request;
 pub use reply::MemberStatus;
@@ -45,6 +46,9 @@ pub struct Backups {
     session_count: i64,
     /// The state of this member, for the queries that ask for it.
     pub(crate) identity: IdentityState,
+    /// The positions of this member in the present pass.
+    committed: Position,
+    recorded: Position,
     buffer: Vec<u8>,
 }
 
@@ -57,6 +61,9 @@ struct Requester {
     is_member: bool,
     /// Whether the response to its query gets the identity of the log as a trailer.
     wants_identity: bool,
+    /// The commit position when the request arrived. A backup takes the end of the recording for
+    /// that of the log, so the reply waits for the sync of what only followers had recorded.
+    awaited: Position,
     /// The request is dropped at this time.
     deadline: Nanos,
 }
@@ -105,7 +112,8 @@ impl Backups {
             FromBackup::Request(request) if self.requesters.len() < SESSIONS_MAX => {
                 self.session_count += 1;
                 let id = ClusterSessionId(-self.session_count);
-                self.requesters.push(Requester::new(id, request, handle, deadline));
+                let requester = Requester::new(id, request, handle, self.committed, deadline);
+                self.requesters.push(requester);
             }
             FromBackup::Request(_) => {}
             FromBackup::ChallengeResponse { session, correlation_id, credentials } => {
@@ -128,9 +136,12 @@ impl Backups {
         now: Now,
         mut on_warning: impl FnMut(String),
     ) -> usize {
-        let Self { requesters, buffer, identity, .. } = self;
+        let Self { requesters, buffer, identity, recorded, .. } = self;
         let before = requesters.len();
         requesters.retain_mut(|requester| {
+            if *recorded < requester.awaited && !requester.is_member {
+                return now.mono < requester.deadline;
+            }
             match requester.advance((member, *identity), authenticator, buffer, now) {
                 Progress::Waiting => now.mono < requester.deadline,
                 Progress::Finished(warning) => {
@@ -146,13 +157,19 @@ impl Backups {
 }
 
 impl Requester {
-    fn new(id: ClusterSessionId, request: Request, handle: &Handle, deadline: Nanos) -> Self {
+    fn new(
+        id: ClusterSessionId,
+        request: Request,
+        handle: &Handle,
+        awaited: Position,
+        deadline: Nanos,
+    ) -> Self {
         let pending = handle.add_publication(&request.response_channel, request.response_stream_id);
         let (reply_publication, is_member) =
             (Resource::Requested(pending), request.is_from_member());
         let wants_identity = request.version == QUERY_VERSION;
         let session = Session::new(id, request);
-        Self { session, reply_publication, is_member, wants_identity, deadline }
+        Self { session, reply_publication, is_member, wants_identity, awaited, deadline }
     }
 
     fn advance(

@@ -7,6 +7,7 @@ use client::{CorrelationId, CounterReader, Handle};
 use consensus::RecordingId;
 use runtime::{Nanos, Now};
 use wire::bytes::{Field, Reader};
+use wire::counters::CounterTypeId;
 use wire::counters::table::archive::RECORDING_POSITION;
 use wire::position::{Position, SessionId};
 
@@ -17,7 +18,7 @@ use super::environment::{Deadline, Environment, POLL_INTERVAL, take_response};
 /// short, because each election waits for the answer.
 const FIRST_PAUSE: Nanos = Nanos::from_micros(250);
 
-/// The archive's counter for the position of a recording.
+/// A counter with a position of a recording.
 pub(crate) struct RecordedPosition {
     reader: CounterReader,
     registration_id: i64,
@@ -49,7 +50,23 @@ impl RecordedPosition {
         Some(Self { reader, registration_id: record.registration_id })
     }
 
-    /// The recorded position; `None` once the archive has freed the counter.
+    /// Finds the position of the subscription from which the archive records a session. The archive
+    /// advances it after each successful write.
+    fn find_written(handle: &Handle, subscription_id: i64, session_id: SessionId) -> Option<Self> {
+        let counters = handle.counters();
+        let is_position =
+            |id: &_| counters.type_id(*id) == Some(CounterTypeId::SUBSCRIBER_POSITION);
+        let record = counters.ids().filter(is_position).find_map(|id| {
+            let record = counters.record(id)?;
+            let is_match = record.registration_id == subscription_id
+                && session_of_key(&record.key) == Some(session_id.0);
+            is_match.then_some(record)
+        })?;
+        let reader = counters.reader(record.id).ok()?;
+        Some(Self { reader, registration_id: subscription_id })
+    }
+
+    /// The position; `None` once the counter is freed.
     pub(crate) fn get(&self, handle: &Handle) -> Option<Position> {
         // The counter may be freed and reused at any time. So the value is valid only if the
         // counter is still registered after the value was read.
@@ -83,7 +100,8 @@ fn field_at<F: Field>(key: &[u8], offset: usize) -> Option<F> {
 /// A requested recording whose counter does not exist yet.
 pub(crate) struct PendingRecording {
     request: Request<i64>,
-    is_answered: bool,
+    /// The answer: the id of the archive's subscription.
+    subscription_id: Option<i64>,
     /// Id of the recording, and where it begins or continues, once the archive has signalled that.
     began: Option<(RecordingId, Position)>,
     /// When to look for the counter again.
@@ -102,7 +120,7 @@ pub(crate) struct StartedRecording {
 impl PendingRecording {
     pub(crate) fn new(request: Request<i64>, now: Now) -> Self {
         let deadline = Deadline::new(now, "recording did not begin");
-        Self { request, is_answered: false, began: None, next_poll: now.mono, deadline }
+        Self { request, subscription_id: None, began: None, next_poll: now.mono, deadline }
     }
 
     /// The id by which the archive's signals and errors name the recording.
@@ -125,8 +143,8 @@ impl PendingRecording {
         handle: &Handle,
         now: Now,
     ) -> Result<Option<StartedRecording>, LogFault> {
-        if !self.is_answered {
-            self.is_answered = take_response(archive, self.request)?.is_some();
+        if self.subscription_id.is_none() {
+            self.subscription_id = take_response(archive, self.request)?;
         }
         self.deadline.check(now)?;
         let Some((recording_id, position)) = self.began else { return Ok(None) };
@@ -159,6 +177,7 @@ enum State {
     Starting(PendingRecording),
     Active {
         counter: RecordedPosition,
+        written: Option<RecordedPosition>,
         /// Position in the last event that was returned.
         reported: Position,
     },
@@ -189,6 +208,12 @@ impl LogRecording {
 
     pub(super) const fn session_id(&self) -> SessionId {
         self.session_id
+    }
+
+    /// How far the archive has written the log, with or without a sync; `None` if that is unknown.
+    pub(super) fn written(&self, handle: &Handle) -> Option<Position> {
+        let State::Active { written, .. } = &self.state else { return None };
+        written.as_ref()?.get(handle)
     }
 
     pub(super) fn due(&self) -> Nanos {
@@ -232,10 +257,12 @@ impl LogRecording {
                 }
                 let Some(began) = start.poll(archive, handle, now)? else { return Ok(None) };
                 let StartedRecording { recording_id, position, counter } = began;
-                self.state = State::Active { counter, reported: position };
+                let find = |id| RecordedPosition::find_written(handle, id, self.session_id);
+                let written = start.subscription_id.and_then(find);
+                self.state = State::Active { counter, written, reported: position };
                 Ok(Some(RecordingEvent::Began { recording_id, position }))
             }
-            State::Active { counter, reported } => {
+            State::Active { counter, reported, .. } => {
                 let recorded = counter.get(handle);
                 let position = self.stopped.or(recorded).unwrap_or(*reported);
                 if position > *reported {

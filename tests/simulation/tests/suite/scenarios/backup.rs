@@ -81,6 +81,21 @@ fn a_copy_that_is_reported_as_complete_has_the_committed_log_after_a_power_cut()
 }
 
 #[test]
+fn a_complete_copy_has_what_only_the_followers_had_synced() {
+    let mut script = Script::serving(45, 3, "copy backup\nsync data");
+    let (mut client, leader) = (script.connect(), script.leader());
+    let host = script.host(leader);
+    script.world().slow_syncs(host, Nanos::from_millis(900));
+    (0..5).for_each(|_| _ = script.ask(&mut client, &[7; 500]));
+    let state = script.members()[leader];
+    assert!(state.commit > state.append, "{state:?}");
+    script.start_backup();
+    await_complete_copy(&mut script);
+    script.stop_backup(true);
+    assert!(script.is_backup_complete(), "{}", script.history());
+}
+
+#[test]
 fn a_backup_follows_a_new_leader_within_a_second() {
     let mut script = cluster(44);
     script.start_backup();

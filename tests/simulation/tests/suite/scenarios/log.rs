@@ -151,13 +151,33 @@ fn a_slow_service_reads_the_rest_of_a_catch_up_that_the_leader_has_stopped() -> 
 }
 
 #[test]
-fn s_34_a_leader_whose_disk_is_slow_commits_no_more_than_it_has() -> TestResult {
+fn s_34_a_leader_whose_disk_is_slow_goes_on() -> TestResult {
     let mut fixture = Fixture::with_settings(34, 3, "sync all")?;
     let leader = fixture.leader()?;
     fixture.await_answers(20)?;
     fixture.inject_fault(leader, FaultKind::SlowDisk);
     fixture.run(4_000)?;
     fixture.finish()?;
+    Ok(())
+}
+
+#[test]
+fn s_34_what_only_the_followers_have_synced_outlasts_the_leader() -> TestResult {
+    let ends: [fn(&mut Fixture, usize); 4] =
+        [Fixture::cut_power, Fixture::kill, Fixture::stop, |it, leader| it.partition(&[leader])];
+    for (seed, end) in (340..).zip(ends) {
+        let mut fixture = Fixture::with_settings(seed, 3, "sync data\nchecksums yes\nrate 200")?;
+        let leader = fixture.leader()?;
+        fixture.await_answers(20)?;
+        let host = fixture.host(leader);
+        fixture.world().slow_syncs(host, runtime::Nanos::from_millis(150));
+        fixture.await_answers(20)?;
+        let is_ahead = |it: &Fixture| it.members()[leader].commit > it.members()[leader].append;
+        assert!(fixture.wait(1_000, is_ahead)?, "seed {seed}");
+        end(&mut fixture, leader);
+        fixture.await_answers(20)?;
+        fixture.finish()?;
+    }
     Ok(())
 }
 
