@@ -174,9 +174,13 @@ impl Canvass {
         Self { startup_deadline, last_sent: None, comparison: None }
     }
 
-    pub(crate) fn handle(self, ctx: &mut Context, input: &Input<'_>) -> Election {
+    pub(crate) fn handle(mut self, ctx: &mut Context, input: &Input<'_>) -> Election {
         match input {
             Input::Peer(PeerMessage::RequestVote(m)) => {
+                // That candidate has waited for the missing members, and this one is in its way.
+                if (m.log_leadership_term_id, m.log_position) < ctx.own_log() {
+                    self.startup_deadline = self.startup_deadline.min(ctx.mono());
+                }
                 let Some(next) = ballot::on_request(ctx, m) else { return Election::Canvass(self) };
                 ctx.history.is_extended_canvass = false;
                 next

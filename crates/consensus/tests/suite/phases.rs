@@ -432,6 +432,18 @@ fn a_quorum_waits_for_the_missing_member_until_the_start_up_canvass_ends() {
 }
 
 #[test]
+fn the_start_up_canvass_ends_when_a_member_with_an_older_log_asks_for_votes() {
+    let mut bench = Bench::of_three(&[(0, 0)], 96, 0);
+    bench.tick(20_000);
+    bench.receive(canvass(ONE, 0, 0));
+    bench.tick(1);
+    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    bench.receive(request(ONE, 1, 0, 0));
+    bench.tick(1);
+    assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+}
+
+#[test]
 fn other_candidates_leave_the_first_one_time_to_be_elected() {
     // The state of member 1 `ms` milliseconds after its nomination. All logs are equal, so of the
     // two members that run, the one with the lower id becomes candidate first.
