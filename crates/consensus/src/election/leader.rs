@@ -513,12 +513,10 @@ impl Leader {
     /// When the next commit position is sent to the followers; `Nanos::MAX` if the newest one was
     /// sent.
     pub(crate) fn commit_due(&self, ctx: &Context) -> Nanos {
-        if self.announced_commit(ctx) <= ctx.leadership.commit_position {
-            return Nanos::MAX;
-        }
-        let interval = ctx.leadership.commit_interval();
-        match self.last_commit_sent {
-            Some(last) if self.is_election_complete() => last + ctx.wait(interval),
+        let position = self.announced_commit(ctx);
+        match self.last_commit_sent.zip(ctx.leadership.commit_interval(position)) {
+            _ if position <= ctx.leadership.commit_position => Nanos::MAX,
+            Some((last, interval)) if self.is_election_complete() => last + ctx.wait(interval),
             _ => ctx.mono(),
         }
     }

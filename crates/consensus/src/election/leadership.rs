@@ -59,9 +59,19 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    /// Minimum time from this leader's last commit position to the next one.
-    pub(crate) const fn commit_interval(&self) -> Wait {
-        if self.is_commit_awaited { Wait::AwaitedCommitInterval } else { Wait::CommitInterval }
+    /// Minimum time from this leader's last commit position to the next one; `None` if that is due.
+    pub(crate) const fn commit_interval(&self, next: Position) -> Option<Wait> {
+        /// A follower receives only one window beyond what its services have read, by default 128
+        /// KiB. With a commit position in each interval alone, the log would carry at most 64 MB/s.
+        const UNANNOUNCED_MAX: i64 = 16 << 10;
+        if next.0.saturating_sub(self.commit_position.0) >= UNANNOUNCED_MAX {
+            return None;
+        }
+        Some(if self.is_commit_awaited {
+            Wait::AwaitedCommitInterval
+        } else {
+            Wait::CommitInterval
+        })
     }
 
     pub(crate) const fn new(term: LeadershipTermId, now: Nanos) -> Self {

@@ -3,7 +3,7 @@
 
 use consensus::{
     ArchiveInput, Control, ElectionState, Extension, Halt, Input, LeadershipTermId, MemberId,
-    ModuleState,
+    ModuleState, PeerAction, PeerMessage,
 };
 use wire::position::Position;
 
@@ -36,6 +36,29 @@ fn a_quorum_of_followers_commits_what_the_leader_has_written() {
     {
         let (mut bench, term) = leader();
         assert_eq!(commit(&mut bench, term, written, followers), expected, "{followers:?}");
+    }
+}
+
+#[test]
+fn followers_learn_at_once_of_a_commit_that_takes_much_of_their_window() {
+    for (length, expected) in [(16_352, 0), (16_384, 2)] {
+        let (mut bench, term) = leader();
+        bench.tick(2);
+        commit(&mut bench, term, 192, &[ONE, TWO]);
+        bench.peers();
+        bench.published += length;
+        bench.core.handle(at(bench.ms), Input::Appended(Position(bench.published)));
+        bench.core.handle_extension(at(bench.ms), Extension::Written(Position(bench.published)));
+        let mut sent = Vec::new();
+        for follower in [ONE, TWO] {
+            sent.extend(bench.receive(append(follower, term, bench.published)));
+        }
+        bench.tick(0);
+        sent.extend(bench.peers());
+        let is_commit = |it: &&_| {
+            matches!(it, PeerAction::Send { message: PeerMessage::CommitPosition(_), .. })
+        };
+        assert_eq!(sent.iter().filter(is_commit).count(), expected, "{length}");
     }
 }
 
