@@ -14,6 +14,8 @@ use runtime::event_log::EventLog;
 use runtime::files::{File, Files, Mapping, SyncKind, write_all_at};
 use runtime::network::Network;
 
+use crate::clock::now_mono;
+use crate::next_sync::NextSync;
 use crate::{affinity, event_log, heap};
 
 /// Smallest length of a page in bytes. To load all pages of a mapping, it is enough to access each
@@ -51,7 +53,7 @@ impl OsWorkers {
 
 impl Workers for OsWorkers {
     fn stopwatch(&self) -> runtime::Nanos {
-        crate::clock::now_mono()
+        now_mono()
     }
 
     fn entropy(&self) -> Option<u64> {
@@ -105,8 +107,9 @@ impl OsBackground {
         let unpin = affinity::unpinner();
         thread::Builder::new().name("background".to_owned()).spawn(move || {
             unpin();
-            let mut trimmer = heap::Trimmer::default();
-            while let Some(queued) = trimmer.next_job(&jobs) {
+            let (mut trimmer, mut next_sync) = (heap::Trimmer::default(), NextSync::default());
+            while let Some(queued) = next_sync.poll(&jobs).or_else(|| trimmer.next_job(&jobs)) {
+                next_sync.on_job(now_mono());
                 let (ticket, job) = match queued {
                     Queued::Job(ticket, job) => (ticket, job),
                     Queued::Task(task) => {
@@ -115,12 +118,15 @@ impl OsBackground {
                     }
                 };
                 let is_release = matches!(job, Job::Release(_));
+                let is_sync = matches!(job, Job::Sync { .. });
                 let outcome = perform(files.as_ref(), job).unwrap_or_else(Outcome::Failed);
                 // Sending fails if the queue was dropped. The thread still does its remaining jobs.
                 let _ = outcomes.send((ticket, outcome));
                 network.iter().for_each(|network| network.wake());
                 if is_release {
                     trimmer.on_released();
+                } else if is_sync {
+                    next_sync.on_synced(now_mono());
                 }
             }
         })?;

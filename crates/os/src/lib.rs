@@ -30,6 +30,7 @@ pub mod interfaces;
 #[doc(hidden)]
 pub mod memory_use;
 mod mmap;
+mod next_sync;
 pub mod permissions;
 pub mod process;
 pub mod read_only;
