@@ -49,7 +49,11 @@ impl<'a> Rows<'a> {
             let rows = rows.map(|row| row.unwrap_or_else(|error| base.fail(&error)));
             Some(source(rows.map(|(key, value)| (key, Some(value))), is_back))
         });
-        batches.chain(files).collect()
+        let backlog = self.map.backlog.iter().filter(|(key, _)| self.rest.contains(key));
+        let mut backlog: Vec<_> = backlog.map(|it| (it.0.clone(), Some(it.1.clone()))).collect();
+        backlog.sort_unstable();
+        let backlog = (!backlog.is_empty()).then(|| source(backlog.into_iter(), is_back));
+        backlog.into_iter().chain(batches).chain(files).collect()
     }
 
     fn step(&mut self, is_back: bool) -> Option<(Bytes, Bytes)> {

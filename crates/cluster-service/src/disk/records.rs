@@ -27,7 +27,8 @@ impl DiskMap {
     ///
     /// # Panics
     /// It is to name files that are not written yet.
-    pub fn into_records(self, names_files: bool) -> impl Iterator<Item = Vec<u8>> + Send {
+    pub fn into_records(mut self, names_files: bool) -> impl Iterator<Item = Vec<u8>> + Send {
+        self.sort_in_backlog();
         let newest = self.newest().filter(|_| names_files);
         let manifest = newest.map(|it| it.version().expect("a snapshot waits for it").manifest());
         let (Manifest { bytes, files }, sums) = (manifest.cloned().unwrap_or_default(), self.sums);

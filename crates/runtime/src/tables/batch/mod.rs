@@ -5,6 +5,7 @@
 
 mod directory;
 
+use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ impl Batch {
         // `make_mut` waits for all earlier reads and writes. So the memory that the insert needs is
         // read before it, where the cache misses overlap.
         let shared = self.leaves.get_mut(place);
-        std::hint::black_box(shared.bytes.last().copied());
+        black_box(shared.bytes.last().copied());
         let found = shared.search(key);
         let leaf = Arc::make_mut(shared);
         let (index, earlier) = match found {
@@ -78,6 +79,19 @@ impl Batch {
             self.split(place, if is_rising { ENTRIES_MAX - 1 } else { ENTRIES_MAX / 2 });
         }
         earlier
+    }
+
+    /// Loads the memory that inserts of these keys need. Each insert would wait for two cache
+    /// misses, one after the other. Here the misses of all keys overlap.
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        const SLOTS_IN_LINE: usize = 64 / size_of::<Slot>();
+        let leaves: SmallVec<[&Leaf; 64]> =
+            keys.map(|key| &**self.leaves.get(self.leaves.find(key))).collect();
+        leaves.iter().for_each(|leaf| _ = black_box((leaf.bytes.len(), leaf.slots.len())));
+        for leaf in leaves {
+            black_box(leaf.bytes.last().copied());
+            leaf.slots.iter().step_by(SLOTS_IN_LINE).for_each(|it| _ = black_box(it.head));
+        }
     }
 
     /// Forgets the entry of a key, and returns its value.
