@@ -26,22 +26,26 @@ impl StateHasher {
     }
 
     /// Adds the hash of a part of the state.
+    #[inline]
     pub const fn hash(self, hash: u64) -> Self {
         let mixed = (self.0 ^ hash).wrapping_add(1).wrapping_mul(Self::FACTOR);
         Self(mixed ^ (mixed >> 32))
     }
 
     /// Adds a number.
+    #[inline]
     pub const fn word(self, word: i64) -> Self {
         self.hash(word.cast_unsigned())
     }
 
     /// Adds numbers. Their order matters.
+    #[inline]
     pub fn words(self, words: impl IntoIterator<Item = i64>) -> Self {
         words.into_iter().fold(self, Self::word)
     }
 
     /// Adds bytes and their length.
+    #[inline]
     pub fn bytes(self, bytes: &[u8]) -> Self {
         let (words, rest) = bytes.as_chunks();
         let rest = rest.iter().fold(0, |word, &byte| word << 8 | u64::from(byte));

@@ -44,8 +44,10 @@ struct Walker {
 
 impl Walker {
     /// Names are constants, so the compiler can compute this for a whole struct.
-    #[inline]
+    // Inlined, the hash of the name is a constant.
+    #[inline(always)]
     fn add_name(&mut self, name: Name) {
+        #[inline(always)]
         const fn add(hash: u64, word: u64) -> u64 {
             hash.wrapping_mul(0x0100_0000_01b3).wrapping_add(word)
         }
@@ -200,7 +202,7 @@ macro_rules! compounds {
             type Ok = ();
             type Error = Error;
 
-            $(#[inline]
+            $(#[inline(always)]
             fn $method<T: Serialize + ?Sized>(&mut self, $($key: Name,)? value: &T) -> Done {
                 $(self.add_name($key);)?
                 value.serialize(&mut **self)
