@@ -216,7 +216,7 @@ impl State {
     }
 
     fn on_answer(&mut self, number: u64, payload: Payload, now: Nanos) {
-        self.window.on_length(payload.len());
+        self.window.on_answer(payload.len());
         self.finish_message(now);
         match self.take_request(number) {
             Some(id) => self.complete(id, Ok(payload)),
@@ -292,7 +292,7 @@ impl State {
         if message.len() > max {
             return Some(Err(ConnectionError::MessageTooLong { length: message.len(), max }));
         }
-        self.window.on_length(message.len());
+        self.window.on_message(message.len());
         if !mem::take(&mut self.calls.get_mut(id)?.has_slot) {
             if self.used_slots >= self.window.size() {
                 self.waiting_for_slot.insert(id);

@@ -13,6 +13,10 @@ pub(crate) const WINDOW_MAX: usize = 4_096;
 const AUTOMATIC_MIN: usize = 64;
 /// Beyond [`AUTOMATIC_MIN`], the messages or the answers of a window have at most this many bytes.
 const BYTES_MAX: usize = 512 << 10;
+/// The messages may have more if the cluster is far: this much for each millisecond that its
+/// quickest answer took. The answers may not, because each member stores them.
+const BYTES_PER_MILLI: usize = 128 << 10;
+const FAR_BYTES_MAX: usize = 4 << 20;
 /// An answer is slow if it takes this much longer than twice the quickest one.
 const QUEUE_TIME_MAX: Nanos = Nanos::from_millis(10);
 /// After a refusal, the window does not grow for this long.
@@ -29,8 +33,9 @@ struct Automatic {
     timed: Option<(usize, Nanos)>,
     /// Most unfinished messages since the timed one was sent.
     unfinished_max: usize,
-    /// Length of the longest message or answer since the last timed message has finished.
-    length_max: usize,
+    /// The largest window for the messages and answers since the last timed message has finished.
+    size_max: usize,
+    message_bytes_max: usize,
     quickest: Nanos,
     grows_from: Nanos,
 }
@@ -41,7 +46,8 @@ impl Window {
         let automatic = size.is_none().then_some(Automatic {
             timed: None,
             unfinished_max: 0,
-            length_max: 0,
+            size_max: WINDOW_MAX,
+            message_bytes_max: BYTES_MAX,
             quickest: Nanos::from_secs(1),
             grows_from: Nanos(i64::MIN),
         });
@@ -52,11 +58,20 @@ impl Window {
         self.size
     }
 
-    /// A message or an answer has this length.
-    pub(crate) fn on_length(&mut self, length: usize) {
-        if let Some(automatic) = self.automatic.as_mut().filter(|it| length > it.length_max) {
-            automatic.length_max = length;
-            self.size = self.size.min(size_for(length));
+    pub(crate) fn on_message(&mut self, length: usize) {
+        self.fit(length, self.automatic.as_ref().map_or(0, |it| it.message_bytes_max));
+    }
+
+    pub(crate) fn on_answer(&mut self, length: usize) {
+        self.fit(length, BYTES_MAX);
+    }
+
+    #[inline]
+    fn fit(&mut self, length: usize, bytes_max: usize) {
+        let is_over = |it: &&mut Automatic| length.saturating_mul(it.size_max) > bytes_max;
+        if let Some(automatic) = self.automatic.as_mut().filter(is_over) {
+            automatic.size_max = (bytes_max / length).max(AUTOMATIC_MIN);
+            self.size = self.size.min(automatic.size_max);
         }
     }
 
@@ -83,8 +98,10 @@ impl Window {
         } else if was_filled && now >= automatic.grows_from {
             self.size *= 2;
         }
-        let length_max = std::mem::take(&mut automatic.length_max);
-        self.size = self.size.clamp(AUTOMATIC_MIN, size_for(length_max));
+        let size_max = std::mem::replace(&mut automatic.size_max, WINDOW_MAX);
+        self.size = self.size.clamp(AUTOMATIC_MIN, size_max);
+        let millis = usize::try_from(automatic.quickest.as_millis()).unwrap_or(0);
+        automatic.message_bytes_max = (millis * BYTES_PER_MILLI).clamp(BYTES_MAX, FAR_BYTES_MAX);
     }
 
     /// The service has asked for messages again. Perhaps it stores fewer answers than the default.
@@ -99,11 +116,6 @@ impl Window {
     }
 }
 
-/// The largest automatic window for messages of this length.
-fn size_for(length: usize) -> usize {
-    (BYTES_MAX / length.max(1)).clamp(AUTOMATIC_MIN, WINDOW_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,7 +123,7 @@ mod tests {
     /// Sends up to `wanted` messages of 100 bytes at once, which are answered after `micros`.
     fn round(window: &mut Window, wanted: usize, micros: i64) -> usize {
         let count = wanted.min(window.size());
-        window.on_length(100);
+        window.on_message(100);
         window.on_sent(count, Nanos(0));
         (0..count).for_each(|_| window.on_finished(Nanos::from_micros(micros)));
         window.size()
@@ -143,9 +155,24 @@ mod tests {
     }
 
     #[test]
+    fn only_the_bytes_of_messages_follow_the_distance() {
+        for (micros, answer, expected) in
+            [(500, 8, 256), (16_000, 8, 1_024), (300_000, 8, 2_048), (300_000, 2_048, 256)]
+        {
+            let mut window = Window::new(None);
+            for _ in 0..8 {
+                window.on_message(2_048);
+                window.on_answer(answer);
+                round(&mut window, 10_000, micros);
+            }
+            assert_eq!(window.size(), expected, "{micros} us, answers of {answer}");
+        }
+    }
+
+    #[test]
     fn a_long_message_shrinks_the_window_at_once() {
         let mut window = largest();
-        window.on_length(1 << 20);
+        window.on_message(1 << 20);
         assert_eq!(window.size(), AUTOMATIC_MIN);
     }
 
@@ -159,7 +186,7 @@ mod tests {
     #[test]
     fn a_chosen_size_never_changes() {
         let mut window = Window::new(Some(1_000));
-        window.on_length(1 << 20);
+        window.on_message(1 << 20);
         window.on_refused(Nanos(0));
         assert_eq!([500, 50_000].map(|it| round(&mut window, 10_000, it)), [1_000; 2]);
     }
