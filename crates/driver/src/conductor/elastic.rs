@@ -23,7 +23,7 @@ use crate::refusal::Refusal;
 use crate::shared::release_step;
 
 /// A stream that carries this many bytes a second may keep its pages.
-const FAST_RATE: i64 = 8 << 20;
+const FAST_RATE: i64 = 2 << 20;
 /// A stream's rate is measured after each such number of bytes.
 const RATE_SAMPLE: i64 = 1 << 20;
 /// A stream that has not carried a sample in this time gives up the pages that it has kept.

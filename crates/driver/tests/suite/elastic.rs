@@ -124,7 +124,7 @@ impl Stream {
 
 #[test]
 fn a_slow_stream_goes_round_its_log_in_a_few_pages() {
-    let peak = Stream::new(CHANNEL).carry(2_000, 8_000, Nanos::from_millis(2));
+    let peak = Stream::new(CHANNEL).carry(2_000, 8_000, Nanos::from_millis(5));
     assert!(peak < 256 << 10, "{peak}");
 }
 
