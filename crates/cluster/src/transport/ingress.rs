@@ -234,14 +234,14 @@ impl Ingress {
                 (&mut stream.assembler, &stream.images, &mut stream.turn);
             // Successive messages often belong to the same session. Remembering the last session
             // saves a call of `link` for each of them.
-            let mut linked = None;
+            let (mut linked, share) = (None, turn.share(images.len(), limit));
             count += subscription.poll_images(limit, |image, left| {
                 let own_id = has_key.then(|| image.session_id());
                 if has_key {
                     handler.begin_image(image.sender());
                 }
                 let mut awaits_log = false;
-                let count = image.controlled_poll(left, |fragment| {
+                let count = image.controlled_poll(left.min(share), |fragment| {
                     // With another id, the fragment would become part of another's message.
                     if own_id.is_some_and(|id| id != fragment.session_id()) {
                         return Action::Continue;
@@ -269,7 +269,7 @@ impl Ingress {
                 });
                 // A poll may find nothing although a message waits, as at the end of a term.
                 if awaits_log || count == 0 && turn.is_of(image.correlation_id()) {
-                    turn.on_waiting(image.correlation_id(), count, limit);
+                    turn.on_waiting(image.correlation_id(), count, share);
                 }
                 if has_key && let Some(reason) = handler.end_image() {
                     reject(image, reason);
