@@ -12,8 +12,8 @@
 //!   every entry that was committed in earlier terms (I-4);
 //! - all members commit the same log (I-3), and each committed entry is on more than half of the
 //!   disks (I-5);
-//! - the commit position of a member never falls and is not beyond its recorded log unless the other
-//!   members have committed without the leader (I-6), and no service runs ahead of the commit
+//! - the commit position of a member never falls and is not beyond its recorded log unless the
+//!   others have committed without the leader (I-6), and no service runs ahead of the commit
 //!   position (I-7);
 //! - clients get answers only after the commit (I-9), and each message is executed once, in order
 //!   (I-10);

@@ -18,6 +18,8 @@ const DOWN_TIME_MAX_MS: u64 = 1_000;
 /// By how much the time of the log may be ahead of the clocks of a majority: the 500 ms of the
 /// product, and what a clock that drifts gains in a run.
 const LEAD_MAX: Nanos = Nanos::from_millis(700);
+/// For this long the members count the last report of a clock, although it may be corrected by now.
+const REPORT_LIFETIME: Nanos = Nanos::from_secs(3);
 
 /// What the test knows about the true time.
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ pub(super) struct TimeLimits {
     /// The most that the clocks of a majority were ever ahead of the time of the world. The log's
     /// time never goes back, so it may stay that far ahead.
     majority_offset: Option<Nanos>,
+    /// By member: the highest offset of its clock that may still count, and when it last had that.
+    reported: BTreeMap<usize, (Nanos, Nanos)>,
     /// By caller and key: when a client first used the key.
     first_uses: BTreeMap<(u8, u8), Nanos>,
 }
@@ -35,6 +39,15 @@ impl TimeLimits {
         let lead = time - (now + self.majority_offset?).as_millis();
         (lead > LEAD_MAX.as_millis())
             .then(|| format!("I-56: the log's time is {lead} ms ahead of the clocks of a majority"))
+    }
+
+    /// The offset with which a clock may count, if it has this one now.
+    fn counted(&mut self, member: usize, offset: Nanos, now: Nanos) -> Nanos {
+        let (highest, at) = self.reported.entry(member).or_insert((offset, now));
+        if offset + LEAD_MAX >= *highest || now > *at + REPORT_LIFETIME {
+            (*highest, *at) = (offset, now);
+        }
+        *highest
     }
 
     pub(super) fn on_key_used(&mut self, key: (u8, u8), now: Nanos) {
@@ -105,13 +118,13 @@ impl SimulationRun {
 
     /// Notes the time that the clocks of a majority have reached.
     pub(super) fn observe_clocks(&self) {
-        let mut members: Vec<_> = (0..self.plan.listed_member_count()).collect();
-        members.sort_by_key(|&member| self.clock_offset(member));
-        self.trust_clock_of(members[(members.len() - 1) / 2]);
+        let (count, times) = (self.plan.listed_member_count(), &mut lock(&self.oracle).times);
+        let counted = |it| times.counted(it, self.clock_offset(it), self.world.elapsed());
+        let mut offsets: Vec<_> = (0..count).map(counted).collect();
+        offsets.sort_unstable();
         // A leader uses its own time if its quorum needs an earlier member.
-        if !self.earlier_members.is_empty() {
-            members.into_iter().for_each(|member| self.trust_clock_of(member));
-        }
+        let index = if self.earlier_members.is_empty() { (count - 1) / 2 } else { count - 1 };
+        times.majority_offset = times.majority_offset.max(Some(offsets[index]));
     }
 
     /// Lets the log follow the clock of this member, as when the member is a quorum alone.

@@ -442,10 +442,17 @@ impl SimulationRun {
         let now = self.world.elapsed();
         let state = &mut self.members[member];
         let failed = self.world.disk_faults(state.host).failed() - state.failed_operations_before;
-        if state.fault_since_start != Some(FaultKind::FailedSync) || failed < FAILED_SYNCS_MAX {
+        if state.fault_since_start != Some(FaultKind::FailedSync) {
             return Ok(());
         }
         let view = self.checker.views()[member];
+        // A leader also requests snapshots by itself.
+        if view.is_in_snapshot {
+            self.last_snapshot = now;
+        }
+        if failed < FAILED_SYNCS_MAX {
+            return Ok(());
+        }
         // The shop does not start until the folder of its tables is synced. Its member acknowledges
         // nothing meanwhile, so only later failures count.
         if self.plan.has_shop && !view.is_recovered {

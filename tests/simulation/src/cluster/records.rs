@@ -19,7 +19,7 @@ use wire::position::is_term_length;
 
 use super::frames::{ALIGNMENT, normalise};
 use super::node::{ARCHIVE_DIRECTORY, CLUSTER_DIRECTORY};
-use super::pieces::{Scar, undo_damage};
+use super::pieces::{Scar, Whole, undo_damage};
 
 /// The service id of the consensus module in `recording.log`.
 const MODULE_SERVICE_ID: i32 = -1;
@@ -207,7 +207,11 @@ pub(super) fn module_snapshots(ports: &Ports, scars: &[Scar]) -> Vec<(i64, Vec<u
     for entry in valid_entries(&entries).filter(is_module) {
         let path = Path::new(ARCHIVE_DIRECTORY).join(file_name(entry.recording_id, 0));
         if let Some(mut bytes) = read_file(ports, &path) {
-            undo_damage(scars, (&path, 0), &mut bytes);
+            // On an earlier disk of the member, the path may have been that of another snapshot.
+            let whole =
+                Whole::Snapshot { position: entry.log_position, service_id: MODULE_SERVICE_ID };
+            let own: Vec<_> = scars.iter().filter(|it| it.id.0 == whole).cloned().collect();
+            undo_damage(&own, (&path, 0), &mut bytes);
             snapshots.push((entry.log_position, make_comparable(bytes)));
         }
     }
