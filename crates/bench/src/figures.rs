@@ -33,7 +33,11 @@ const SECTIONS: [Section; 4] = [
         about: "Three members sync each message. The defaults include exactly-once; in the other \
                 case both sides are tuned.\nThe last figure is the limit of the disk.",
         sync_level: 1,
-        titles: &["defaults, 1,000 tasks, 100 B", "cluster throughput, 100 B"],
+        titles: &[
+            "defaults, 1,000 tasks, 100 B",
+            "defaults, 4,000 tasks, 100 B",
+            "cluster throughput, 100 B",
+        ],
     },
     Section {
         heading: "Round trip of an echo",
@@ -45,7 +49,7 @@ const SECTIONS: [Section; 4] = [
         heading: "Failover",
         about: "The time without answers after the leader was killed.",
         sync_level: 0,
-        titles: &["cluster failover", "cluster failover with equal timeouts"],
+        titles: &["cluster failover with equal timeouts"],
     },
     Section {
         heading: "Shared memory",
@@ -128,7 +132,10 @@ pub(crate) fn run(
     );
     let columns = transfers::COLUMNS;
     let mut tables = vec![Table { heading: "Transfers", about, columns, rows: Vec::new() }];
-    for load in transfers::LOADS.iter().filter(|it| it.title.contains(&settings.only)) {
+    // Single calls have rates that would vanish in the chart, and the echo shows their time.
+    for load in
+        transfers::LOADS.iter().filter(|it| it.tasks > 1 && it.title.contains(&settings.only))
+    {
         tables[0].add(load.title, &transfers::run(&config, load, accounts, rivals)?);
         write(&tables).map_err(in_directory)?;
     }

@@ -16,7 +16,7 @@ use crate::report::{self, Better, Column, Pair, Run};
 use crate::side::Side;
 use crate::{Failure, latency};
 
-const RIVAL_WARM_UP: Nanos = Nanos::from_secs(15);
+const RIVAL_WARM_UP: Nanos = Nanos::from_secs(5);
 pub(crate) const COLUMNS: &[Column] = &[
     Column { name: "transfers/s", better: Better::More },
     Column { name: "p50 ms", better: Better::Less },
@@ -33,7 +33,7 @@ pub(crate) struct Load {
     /// Whether each has a random id, an idempotency key and an event, as behind a web shop.
     is_keyed: bool,
     /// The calls in flight for Coracle.
-    tasks: u32,
+    pub(crate) tasks: u32,
     /// The same for PostgreSQL, from the number of cores.
     connections: fn(usize) -> usize,
     /// The same for TigerBeetle, and the transfers in each. Its clients join the calls that wait.

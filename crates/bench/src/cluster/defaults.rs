@@ -10,7 +10,7 @@ use crate::report::Run;
 
 const LENGTH: u32 = 100;
 
-pub(crate) static CASES: [Case; 3] = [
+pub(crate) static CASES: [Case; 4] = [
     Case {
         title: "defaults, one request at a time, 100 B",
         topology: "coracle node and a ClusterConnection without options, each in its own process; \
@@ -25,6 +25,15 @@ pub(crate) static CASES: [Case; 3] = [
         columns: RATE_COLUMNS,
         measure: |runner| {
             with_disk_rate(throughput_values(load(runner, 1_000, 0)?)?, runner, LENGTH)
+        },
+    },
+    Case {
+        title: "defaults, 4,000 tasks, 100 B",
+        topology: "coracle node and a ClusterConnection without options, each in its own process; \
+                   with syncs and exactly-once; the tasks almost fill the largest window",
+        columns: RATE_COLUMNS,
+        measure: |runner| {
+            with_disk_rate(throughput_values(load(runner, 4_000, 0)?)?, runner, LENGTH)
         },
     },
     Case {

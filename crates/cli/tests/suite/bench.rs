@@ -25,15 +25,15 @@ fn the_page_of_figures_has_the_measured_case_and_no_path() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
     command.args("bench figures --accounts 1000 --pairs 1 --seconds 1 --warm-up 1".split(' '));
-    let output = command.args(["--only", "at a time"]).arg(directory.path()).output().unwrap();
+    let output = command.args(["--only", "1,000"]).arg(directory.path()).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let read = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
     let page = read("figures.md");
     let headings: Vec<_> = page.lines().filter_map(|it| it.strip_prefix("## ")).collect();
-    assert_eq!(headings, ["Transfers", "Round trip of an echo"]);
-    assert!(page.contains("| one at a time | Coracle | "), "{page}");
+    assert_eq!(headings, ["Transfers", "Throughput of an echo"]);
+    assert!(page.contains("| batches of 1,000 | Coracle | "), "{page}");
     assert!(!page.contains(directory.path().to_str().unwrap()), "{page}");
-    assert!(read("figures.svg").contains(">one at a time</text>"));
+    assert!(read("figures.svg").contains(">batches of 1,000</text>"));
 }
 
 #[test]
