@@ -23,6 +23,9 @@ const SNAPSHOT_RECORD_MARGIN: Nanos = Nanos::from_secs(10);
 /// A follower keeps its subscription for this long while its disk does not record what has arrived.
 const SLOW_SYNCS_MAX: Nanos = Nanos::from_secs(20);
 
+/// A log that is full with at most this many bytes left to execute has short terms.
+const SHORT_BACKLOG_MAX: i64 = 1 << 20;
+
 /// One kind of work that may hold up this member.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
@@ -441,11 +444,24 @@ impl Context {
         Waiting { cause: StallCause::Ingress, duration, is_stall, is_overdue }
     }
 
+    /// Whether the leader's services hold up a log that is too short to show a long lag. Clients
+    /// then wait in front of it. A long log can be full because of a flood, on each leader in turn.
+    fn fills_short_log(&self) -> bool {
+        let measures = &self.progress.measures;
+        self.progress.observation.is_log_blocked
+            && self.control.state == ModuleState::Active
+            && measures.service.duration() >= self.wait(Wait::UsualLag)
+            && self.log.published.0 - measures.service_position.0 <= SHORT_BACKLOG_MAX
+    }
+
     fn waiting_for_services(&self) -> Waiting {
         let (timeout, measures) = (self.wait(Wait::ServiceStall), &self.progress.measures);
         let (standstill, lag) = (measures.service_standstill.duration, measures.service.duration());
         // A client may wait for two lags in a row, such as those before and after a snapshot.
-        let is_overdue = measures.deficit.0 >= timeout && lag + lag >= timeout;
+        let is_overdue = match lag + lag >= timeout {
+            true => measures.deficit.0 >= timeout,
+            false => measures.deficit.0 + measures.deficit.0 >= timeout && self.fills_short_log(),
+        };
         // A snapshot takes as long as the state is large, so only other members show what is long.
         let is_hung =
             standstill >= timeout && (is_overdue || self.control.state != ModuleState::Snapshot);

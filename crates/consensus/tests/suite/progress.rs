@@ -156,6 +156,26 @@ fn lags_in_a_row_add_up_although_the_service_catches_up_between_them() {
 }
 
 #[test]
+fn short_lags_of_a_service_add_up_only_while_they_fill_a_short_log() {
+    let cause = |(is_log_blocked, length)| {
+        let mut leader = Leader::new();
+        leader.own.is_log_blocked = is_log_blocked;
+        for _ in 0..20 {
+            let executed = leader.bench.published;
+            leader.bench.published += length;
+            leader = leader.append(true, true);
+            leader.own.service_position = Some(Position(executed));
+            if let Some((_, cause)) = leader.run(1_000) {
+                return Some(cause);
+            }
+        }
+        None
+    };
+    let causes = [(true, 32 << 10), (true, 8 << 20), (false, 32 << 10)].map(cause);
+    assert_eq!(causes, [Some(StallCause::SlowService), None, None]);
+}
+
+#[test]
 fn syncs_in_a_row_add_up_although_each_ends_before_the_limit() {
     let cause = |pause| {
         let mut leader = Leader::new();
