@@ -27,7 +27,7 @@ struct Section {
     titles: &'static [&'static str],
 }
 
-const SECTIONS: [Section; 4] = [
+const SECTIONS: [Section; 3] = [
     Section {
         heading: "Throughput of an echo",
         about: "Three members sync each message. The defaults include exactly-once; in the other \
@@ -44,12 +44,6 @@ const SECTIONS: [Section; 4] = [
         about: "The same with one message at a time. The last figure is the time of a sync alone.",
         sync_level: 1,
         titles: &["defaults, one request at a time, 100 B", "cluster round trip, 100 B"],
-    },
-    Section {
-        heading: "Failover",
-        about: "The time without answers after the leader was killed.",
-        sync_level: 0,
-        titles: &["cluster failover with equal timeouts"],
     },
     Section {
         heading: "Shared memory",
