@@ -14,7 +14,7 @@ use crate::check::{Outcome, Verdict};
 use crate::tidy::root;
 
 /// The code paths that the example can run. `xtask/instructions.toml` describes them.
-const PATHS: [&str; 10] = [
+const PATHS: [&str; 12] = [
     "ipc-offer",
     "ipc-offer-batch",
     "ipc-poll",
@@ -25,6 +25,8 @@ const PATHS: [&str; 10] = [
     "archive-sync-calls",
     "consensus-commit",
     "numbered-request",
+    "typed-command",
+    "typed-batch",
 ];
 /// A name with this ending counts the system calls of a path instead of its instructions.
 const CALLS: &str = "-calls";

@@ -24,6 +24,7 @@ mod numbered;
 mod record;
 mod side;
 mod transport;
+mod typed;
 
 use std::hint::black_box;
 
@@ -59,6 +60,8 @@ fn main() -> Result<(), Failure> {
         "archive-record" => record::record(Durability::Unsynced),
         "archive-sync" => record::record(Durability::Safe),
         "numbered-request" => numbered::requests(),
+        "typed-command" => typed::transfers(1),
+        "typed-batch" => typed::transfers(1_000),
         "consensus-commit" => commit::commit(),
         _ => Err(format!("{path}: unknown path").into()),
     }?;
