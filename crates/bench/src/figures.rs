@@ -31,7 +31,8 @@ const SECTIONS: [Section; 3] = [
     Section {
         heading: "Throughput of an echo",
         about: "Three members sync each message. The defaults include exactly-once; in the other \
-                case both sides are tuned.\nThe last figure is the limit of the disk.",
+                case both sides are tuned.\nThe last figure is the disk alone, with 1 MiB \
+                in each sync.",
         sync_level: 1,
         titles: &[
             "defaults, 1,000 tasks, 100 B",
