@@ -6,7 +6,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 
 use crate::programs::Program;
-use crate::{api, bugs, clients, instructions, interop, programs, tidy};
+use crate::{bugs, clients, instructions, interop, programs, tidy};
 
 /// Exit code of a check that cannot run on this machine: it has neither passed nor failed.
 pub(crate) const NOT_RUN: u8 = 77;
@@ -57,8 +57,6 @@ pub(crate) enum Check {
         /// Count only paths whose names contain one of these.
         names: Vec<String>,
     },
-    /// Compare the public API of the published crates with that of the commit 7e0deba9.
-    Api,
     /// Inject known bugs into a copy of the tree. The simulation tests must find each of them.
     KnownBugs {
         /// Check only that each bug still applies to the code, and compiles.
@@ -134,7 +132,6 @@ pub(crate) fn run(check: &Check, command: &str) -> ExitCode {
         Check::Instructions { store, names } => {
             ("instructions", Ok(instructions::run(*store, names)))
         }
-        Check::Api => ("api", Ok(api::run(&tidy::root()))),
         Check::KnownBugs { compile: true, .. } => ("known-bugs", Ok(bugs::compile())),
         Check::KnownBugs { names, .. } => ("known-bugs", Ok(bugs::run(names))),
     };

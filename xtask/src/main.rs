@@ -8,7 +8,6 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A program for a terminal.
 
-mod api;
 mod book;
 mod bugs;
 mod check;

@@ -108,9 +108,6 @@ const ENDINGS: [&str; 18] = [
     "Dockerfile",
 ];
 
-/// Sources of an earlier commit, whose comments refer to the pages of that commit.
-const UNCHANGED_COPIES: &str = "tests/compatibility/programs/8f286534";
-
 /// Reads all text files in the directory `below`, a path relative to `root`, and in its
 /// subdirectories. Leaves out build output and directories whose names begin with a dot.
 fn collect(root: &Path, below: &str, files: &mut Vec<File>) -> Result<(), TidyError> {
@@ -127,7 +124,6 @@ fn collect(root: &Path, below: &str, files: &mut Vec<File>) -> Result<(), TidyEr
         if kind.is_dir()
             && !["target", "node_modules"].contains(&name.as_str())
             && !name.starts_with('.')
-            && path != UNCHANGED_COPIES
         {
             collect(root, &path, files)?;
         } else if kind.is_file() && ENDINGS.iter().any(|ending| name.ends_with(ending)) {

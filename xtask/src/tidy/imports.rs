@@ -134,7 +134,7 @@ const CRATES: [Crate; 35] = [
     Crate { name: "interop", layer: 8, imports: &["coracle", "sim"] },
     Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
-    Crate { name: "compatibility", layer: 8, imports: &["coracle", "order-book"] },
+    Crate { name: "compatibility", layer: 8, imports: &["coracle"] },
     Crate { name: "bench", layer: 8, imports: &["coracle"] },
     Crate { name: "cli", layer: 8, imports: &["coracle", "order-book", "bench", "s3"] },
     Crate { name: "c", layer: 8, imports: &["connection"] },
