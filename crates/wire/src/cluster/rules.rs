@@ -7,7 +7,7 @@ use crate::message::messages;
 /// A report has the newest skipped positions, up to this number.
 pub const SKIPPED_MAX: usize = 100;
 /// The newest format of what members store and compute (docs/operating/upgrade.md).
-pub const FORMAT: u32 = 8;
+pub const FORMAT: u32 = 9;
 /// The first format with fingerprints.
 #[doc(hidden)]
 pub const FINGERPRINTS_FORMAT: u32 = 4;
@@ -23,6 +23,9 @@ pub const DISK_FORMAT: u32 = 7;
 /// The first format with random values.
 #[doc(hidden)]
 pub const RANDOM_FORMAT: u32 = 8;
+/// The first format whose log says which defaults a cluster and a version of its service follow.
+#[doc(hidden)]
+pub const DEFAULTS_FORMAT: u32 = 9;
 /// How many [`Signal::Secret`]s make a new secret.
 #[doc(hidden)]
 pub const SECRET_PARTS: usize = 3;
