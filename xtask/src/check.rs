@@ -6,7 +6,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 
 use crate::programs::Program;
-use crate::{bugs, clients, instructions, interop, programs, tidy};
+use crate::{bugs, clients, instructions, interop, programs};
 
 /// Exit code of a check that cannot run on this machine: it has neither passed nor failed.
 pub(crate) const NOT_RUN: u8 = 77;

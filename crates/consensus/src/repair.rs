@@ -270,6 +270,12 @@ impl Context {
         self.holes.ranges.iter().find(|hole| hole.to > done).copied()
     }
 
+    /// Whether a needed hole reaches the end of the log.
+    pub(crate) fn is_end_damaged(&self) -> bool {
+        self.needed_hole().is_some()
+            && self.holes.ranges.last().is_some_and(|hole| hole.to >= self.log.recorded)
+    }
+
     /// Whether this member is no candidate because of a hole, and hinders no other one (R3).
     /// The same holds while its services load their snapshot.
     pub(crate) fn stands_back(&self) -> bool {
@@ -314,9 +320,8 @@ impl Context {
     /// that was dropped at the start may then have been valid, and acknowledged, so it counts as
     /// lost (H1). If all members form the quorum, the others have that record too.
     fn record_doubtful_term(&mut self) {
-        let is_end_damaged = self.needed_hole().is_some()
-            && self.holes.ranges.last().is_some_and(|hole| hole.to >= self.log.recorded);
-        let is_lost = is_end_damaged && self.members.others().count() >= self.config.quorum();
+        let is_lost =
+            self.is_end_damaged() && self.members.others().count() >= self.config.quorum();
         if let Some(TermRecord { term, base }) = self.holes.doubtful_term.take_if(|_| is_lost) {
             let loss = Loss { cut: None, term, acknowledged: base };
             let loss = self.loss.map_or(loss, |known| known.and(loss));

@@ -314,13 +314,18 @@ impl Config {
         check("coracle.cluster.access", restricted, &cluster.secret, file)
     }
 
+    /// Whether the archive syncs its recordings and its catalog.
+    pub(crate) fn is_synced(&self) -> bool {
+        let storage = &self.archive.storage;
+        storage.file_sync_level.kind().is_some() && storage.catalog_file_sync_level.kind().is_some()
+    }
+
     /// If old snapshots are to be removed, checks that the archive syncs its files to disk. Without
     /// syncs, a power cut could lose the newest snapshots. The older snapshots and the log may
     /// already be deleted by then.
     pub(crate) fn check_retention(&self) -> Result<(), SettingError> {
-        let (keep, storage) = (self.cluster.snapshots.keep, &self.archive.storage);
-        let levels = [storage.file_sync_level, storage.catalog_file_sync_level];
-        if keep == 0 || levels.iter().all(|level| level.kind().is_some()) {
+        let keep = self.cluster.snapshots.keep;
+        if keep == 0 || self.is_synced() {
             return Ok(());
         }
         let cause = "without syncs, a power cut after a purge could lose the whole state: use the \

@@ -115,7 +115,7 @@ pub struct Apart {
 /// # Errors
 /// See [`LaunchError`].
 pub fn launch(
-    config: Config,
+    mut config: Config,
     services: Vec<Box<dyn ClusteredService>>,
     authenticator: Box<dyn Authenticator>,
     ports: &Ports,
@@ -127,6 +127,7 @@ pub fn launch(
         return Err(LaunchError::Services { given, configured: configured.min(service_count) });
     }
     config.check_key(true, ports, now)?;
+    config.cluster.is_log_synced = config.is_synced();
     let termination_timeout = config.cluster.timeouts.termination_timeout;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, module_client) = (client("archive"), client("consensus module"));

@@ -22,6 +22,7 @@ pub mod member;
 pub mod message;
 pub mod mutation;
 pub mod node;
+mod older_copy;
 pub mod repair;
 mod run;
 pub mod search;

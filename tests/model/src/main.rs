@@ -77,6 +77,10 @@ struct Arguments {
     /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
     #[arg(long, alias = "rots", default_value_t = 0)]
     corruptions: u32,
+    /// Maximum number of starts from an older copy of a directory, which the others notice.
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["fork", "purges", "installs"])]
+    #[arg(conflicts_with_all = ["lists", "damages", "lost_disks"])]
+    older_copies: u32,
     /// Maximum number of times that an entry is damaged. Members repair it from each other.
     #[arg(long, default_value_t = 0, conflicts_with_all = ["fork", "purges", "installs"])]
     #[arg(conflicts_with_all = ["corruptions", "lost_disks", "replaced_disks"])]
@@ -149,6 +153,7 @@ impl Arguments {
         setup.has_growth = self.growth;
         setup.lists = self.lists.unwrap_or_default();
         setup.corruptions = self.corruptions;
+        setup.older_copies = self.older_copies;
         setup.damages = self.damages;
         setup.has_slow_pieces = self.slow_pieces;
         setup.has_give_ups = self.give_ups;

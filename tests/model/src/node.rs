@@ -183,6 +183,8 @@ pub enum Event {
     ProposeList,
     /// The archive finds that the log recording is corrupt from this log index on.
     Corrupt(usize),
+    /// The member starts from a copy of its directory that has this many entries.
+    OlderCopy(usize),
     /// A snapshot at the commit position becomes durable.
     Snapshot,
     /// A purge, or a snapshot of another member.
@@ -255,6 +257,7 @@ fn config(setup: &Setup, id: usize, is_alone: bool) -> Config {
     let mut config = Config::new(MemberId(id as i32), members);
     // The model has no services.
     config.service_count = 0;
+    config.is_log_synced = setup.awaits_reminders;
     config.rules = setup.rules;
     config.timeouts = timeouts(setup.has_even_time);
     config

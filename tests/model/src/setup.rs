@@ -61,6 +61,11 @@ pub struct Setup {
     pub lists: Lists,
     /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
     pub corruptions: u32,
+    /// Maximum number of starts from an older copy. They count as corruptions too.
+    pub older_copies: u32,
+    /// A member that starts compares its log with the reports of the others. The search has no such
+    /// reports, so this is set only for a start from an older copy.
+    pub awaits_reminders: bool,
     /// Maximum number of times that an entry is damaged: see [`crate::repair`].
     pub damages: u32,
     /// The read of a piece, and its way to the asker, may take any time.
@@ -115,6 +120,8 @@ impl Setup {
             has_growth: false,
             lists: Lists::default(),
             corruptions: 0,
+            older_copies: 0,
+            awaits_reminders: false,
             damages: 0,
             has_slow_pieces: false,
             has_give_ups: false,

@@ -127,6 +127,13 @@ fn a_corrupt_recording_is_recovered_without_loss_of_committed_entries() {
 }
 
 #[test]
+fn a_start_from_an_older_copy_loses_nothing_because_the_member_does_not_vote() {
+    let with_copy = |setup| Setup { older_copies: 1, ..setup };
+    assert_eq!(run(with_copy(Setup::new(2, 1))).1.verdict, Verdict::Exhausted);
+    assert!(violation(with_copy(Setup::new(2, 1).without("h1").unwrap())).contains("lacks some"));
+}
+
+#[test]
 fn the_check_fails_without_each_of_the_rules_for_losses() {
     let without = |rule| Setup { corruptions: 1, ..Setup::new(2, 1).without(rule).unwrap() };
     assert!(violation(without("h1")).contains("lacks some of"));

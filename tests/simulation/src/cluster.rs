@@ -66,6 +66,7 @@ mod minimise;
 mod named;
 mod node;
 mod node_thread;
+mod older_copies;
 mod operator;
 mod oracle;
 mod pace;

@@ -232,6 +232,8 @@ pub struct Config {
     /// Directory of the member's archive, and the threshold for low disk space. With `None`, free
     /// space is not checked.
     pub archive_storage: Option<StorageLimit>,
+    /// Whether the member's archive is known to sync the log.
+    pub is_log_synced: bool,
     /// Stream on which the archives of other members receive requests. `None`: the same as that of
     /// this member's archive, as in Aeron.
     pub other_archives_stream: Option<StreamId>,
@@ -258,6 +260,7 @@ impl Default for Config {
             app_version: APP_VERSION,
             archive_storage: None,
             operator_desk: None,
+            is_log_synced: false,
             other_archives_stream: None,
             rules: consensus::Rules::default(),
             joins_without_older_terms: false,
@@ -499,6 +502,7 @@ impl Config {
         let mut config = consensus::Config::new(MemberId(self.member.member_id), ids);
         config.appointed_leader = appointed_leader;
         config.is_new_cluster = self.member.is_new;
+        config.is_log_synced = self.is_log_synced;
         config.service_count =
             in_range("aeron.cluster.service.count", services, 0, SERVICE_COUNT_MAX)?;
         config.sessions_max = in_range("aeron.cluster.max.sessions", sessions, 1, i32::MAX)?;

@@ -205,6 +205,8 @@ impl Context {
             // Only liveness checks observe the progress, and they compare no states.
             progress: _,
             loss,
+            // The model makes the reminders from its own history.
+            reminders: _,
             holes,
             state,
             control,

@@ -21,6 +21,7 @@ use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::message::{CanvassPosition, PeerMessage};
 use crate::log::clock::watch::ClockWatch;
 use crate::log::loss::Loss;
+use crate::log::older_copy::Reminders;
 use crate::log::own_log::Log;
 use crate::log::term::{Incoherent, TermRecord, TermTable};
 use crate::membership::change::Wanted;
@@ -152,6 +153,7 @@ pub(crate) struct Context {
     pub(crate) progress: Progress,
     /// The part of the log that was lost and is not recovered yet (H1).
     pub(crate) loss: Option<Loss>,
+    pub(crate) reminders: Reminders,
     pub(crate) holes: Holes,
     pub(crate) state: ReplicatedState,
     pub(crate) control: Control,
@@ -205,6 +207,7 @@ impl Context {
             },
             progress: Progress::new(term),
             loss: recovery.loss,
+            reminders: Reminders::new(now.mono),
             holes: Holes::new(&recovery.terms, recovery.recorded),
             state: ReplicatedState::new(&config),
             control: Control::new(),

@@ -92,6 +92,8 @@ pub(crate) enum Wait {
     ReportInterval,
     /// A report of progress counts for this long.
     ReportSilence,
+    /// How long a member waits for the reports of the others after its start.
+    Reminders,
     /// A member is stalled if its work has waited for this long.
     Stall,
     /// Replaces [`Wait::Stall`] for the work of services. Its margin covers a busy machine, so it
@@ -188,6 +190,7 @@ impl Waits {
             Wait::CommitInterval => Nanos::from_millis(2),
             Wait::AwaitedCommitInterval => Nanos::from_micros(200),
             Wait::ReportInterval => times(timeouts.leader_heartbeat_interval, 2),
+            Wait::Reminders => times(timeouts.leader_heartbeat_interval, 10),
             Wait::ReportSilence => {
                 self.pauses.heartbeat_timeout() + self.length(Wait::ReportInterval)
             }

@@ -11,6 +11,7 @@ use crate::election::leadership::Role;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::input::Input;
 use crate::interface::message::{PeerMessage, RequestVote, Vote};
+use crate::log::loss;
 use crate::membership::Membership;
 use crate::membership::member::Member;
 
@@ -180,7 +181,7 @@ pub(crate) fn on_request(ctx: &mut Context, request: &RequestVote) -> Option<Ele
     // A member that lost a part of its log does not answer (rule H1 in docs/internals/election.md).
     // A vote against the candidate would end a ballot that the votes of the other members could
     // decide.
-    if ctx.is_non_voting() {
+    if ctx.is_non_voting() && !loss::is_newest_of_all(ctx, request) {
         return None;
     }
     if !may_vote_for(ctx, request.candidate_member_id) {

@@ -80,6 +80,7 @@ impl Context {
             member.vote = member.vote.filter(|_| !is_guest);
         }
         let new = introduction.incarnation;
+        self.reminders.on_term(Seat { member: from, incarnation: new }, introduction.candidate);
         let seated = self.electorate.known.constraints().find_map(|it| it.incarnation_of(from));
         member.replacement =
             seated.filter(|it| !it.may_be(new)).map(|old| Replacement { old, new });

@@ -64,7 +64,8 @@ pub enum ElectionState {
 /// as long as the member leads or follows.
 #[derive(Clone, Debug)]
 pub(crate) enum Election {
-    /// Waits until all services have started, or the others need the vote of this member.
+    /// Waits until all services have started, or the others need the vote of this member. Also
+    /// waits for the reports of the others (H6).
     Starting,
     /// The log is being closed; `LogLeft` ends this phase.
     Init,
@@ -164,6 +165,7 @@ impl Election {
             Self::Starting
                 if ctx.is_held_by_snapshot()
                     && ctx.has_peer_served()
+                    && !ctx.awaits_reminders()
                     && matches!(input, Input::Peer(PeerMessage::CanvassPosition(_))) =>
             {
                 ctx.counters.elections += 1;
@@ -188,7 +190,10 @@ impl Election {
             return Self::Halted;
         }
         match self {
-            Self::Starting if ctx.control.state == crate::state::control::ModuleState::Active => {
+            Self::Starting
+                if ctx.control.state == crate::state::control::ModuleState::Active
+                    && !ctx.awaits_reminders() =>
+            {
                 ctx.counters.elections += 1;
                 begin(ctx)
             }

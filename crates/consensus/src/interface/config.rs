@@ -263,6 +263,9 @@ pub struct Config {
     /// Set by an operator if no member has a log yet. A majority of the members may then elect the
     /// first leader without waiting for the others.
     pub is_new_cluster: bool,
+    /// Whether recorded entries are synced, so that no crash takes one away. Only then does the
+    /// member compare its log with what the others know of it (H5).
+    pub is_log_synced: bool,
     /// Number of services of this member: 0 to 10.
     pub service_count: usize,
     /// Maximum number of sessions, pending and open, that a leader accepts.
@@ -295,6 +298,7 @@ impl Config {
             members,
             appointed_leader: None,
             is_new_cluster: false,
+            is_log_synced: false,
             service_count: 1,
             sessions_max: 10,
             pending_message_bytes_max: 1 << 30,

@@ -1,14 +1,15 @@
 //! The recovery of a member that lost a part of its log: rules H1 to H4 of
 //! docs/internals/election.md.
 //!
-//! A member that gives up a hole (see [`crate::repair`]), or its log for a snapshot, no longer has
-//! all entries that it acknowledged. Some of them may have been committed because of its
+//! A member no longer has all entries that it acknowledged if it gives up a hole (see
+//! [`crate::repair`]), gives up its log for a snapshot, or starts from an
+//! [older copy](super::older_copy). Some of them may have been committed because of its
 //! acknowledgement. No committed entry is lost if the member follows these rules:
 //!
 //! - **H1** Until it has recovered, it neither votes nor becomes candidate. So the voters of every
 //!   later leader have everything that they acknowledged. Each quorum that committed an entry
 //!   includes one of these voters, so the leader has all entries that were committed before its
-//!   term.
+//!   term. [`is_newest_of_all`] is the one exception.
 //! - **H2** It has recovered once two conditions hold. First, it has completed an election as a
 //!   follower, so it has the log up to the position that the leader announced. Second, if the
 //!   leader's term is the last term of the lost log, the member again has all entries that it had
@@ -37,6 +38,7 @@ use crate::election::restart;
 use crate::election::truncation::Truncation;
 use crate::interface::action::Persist;
 use crate::interface::id::LeadershipTermId;
+use crate::interface::message::RequestVote;
 
 /// The part of the log that this member lost and has to recover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +65,17 @@ impl Loss {
         let (term, acknowledged) = end(self).max(end(other));
         Self { cut, term, acknowledged }
     }
+}
+
+/// Whether a member with a loss may vote for this candidate after all (H1): the candidate has the
+/// lost entries, and all other members have reported logs that are not newer. No better leader can
+/// come, and without this vote there would be none if the members without a loss are no quorum.
+pub(crate) fn is_newest_of_all(ctx: &Context, request: &RequestVote) -> bool {
+    let log = (request.log_leadership_term_id, request.log_position);
+    let voters = [ctx.id(), request.candidate_member_id];
+    let mut others = ctx.members.with_guests().filter(|it| !voters.contains(&it.id));
+    ctx.loss.is_some_and(|loss| loss.cut.is_none() && (loss.term, loss.acknowledged) <= log)
+        && others.all(|it| it.reported_log.is_some_and(|reported| reported <= log))
 }
 
 /// Handles a recording that is corrupt at `position`: the log from there on is lost. Begins an

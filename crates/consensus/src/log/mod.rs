@@ -4,6 +4,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod loss;
+pub(crate) mod older_copy;
 pub(crate) mod own_log;
 pub(crate) mod publish;
 pub(crate) mod term;

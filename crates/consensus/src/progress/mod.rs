@@ -198,6 +198,7 @@ impl Consensus {
         ctx.progress.span = (now.mono - last).min(span_max);
         ctx.measure(&self.election, last);
         ctx.progress.stall = ctx.find_stall();
+        ctx.remember_synced_entries(&self.election);
         self.give_way_if_stalled();
         self.transfer_if_member_is_kept_out();
         self.ctx.update_rank(&self.election);

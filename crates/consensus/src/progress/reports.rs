@@ -4,7 +4,8 @@
 //! them, this member knows only the messages of the election and of the replication.
 
 use wire::cluster::progress::{
-    ABLE, GAVE_WAY, HAS_SERVED, IN_SERVICE, INCOMPLETE, MemberCondition, ProgressReport, StallCause,
+    ABLE, AWAITS_REPORTS, GAVE_WAY, HAS_SERVED, IN_SERVICE, INCOMPLETE, MemberCondition,
+    ProgressReport, StallCause,
 };
 use wire::time::{Nanos, Now};
 
@@ -16,6 +17,7 @@ use crate::context::waits::{Wait, is_heartbeat_due};
 use crate::election::leadership::Role;
 use crate::election::{self, Election};
 use crate::interface::id::MemberId;
+use crate::log::older_copy;
 use crate::membership::member::Member;
 
 /// The last report of a member.
@@ -57,6 +59,9 @@ impl Consensus {
             return;
         }
         let last = ctx.progress.received.insert(from, Received { report: *report, at: now.mono });
+        ctx.progress.is_report_due |= has_flag(report, AWAITS_REPORTS);
+        let election = core::mem::replace(&mut self.election, Election::Halted);
+        self.election = older_copy::on_reminder(election, ctx, report);
         if last.is_some_and(|last| last.report.redirect_count < report.redirect_count) {
             let timeout = ctx.wait(Wait::IngressStall);
             ctx.progress.measures.ingress.on_redirect(timeout);
@@ -101,10 +106,8 @@ impl Consensus {
         for to in ctx.members.receivers() {
             let counted = ctx.report_of(to).filter(|_| ctx.members.contains(to));
             let is_able = counted.is_some_and(|it| has_flag(it, ABLE));
-            send(
-                to,
-                ProgressReport { able_count: report.able_count - i32::from(is_able), ..report },
-            );
+            let able_count = report.able_count - i32::from(is_able);
+            send(to, ctx.reminders.add_to(ProgressReport { able_count, ..report }, to));
         }
         ctx.members.receivers().count()
     }
@@ -140,13 +143,13 @@ impl Context {
     }
 
     /// The last report of a member, if it is recent.
-    pub(super) fn report_of(&self, member: MemberId) -> Option<&ProgressReport> {
+    pub(crate) fn report_of(&self, member: MemberId) -> Option<&ProgressReport> {
         let last = self.progress.received.get(&member)?;
         self.is_recent(last.at).then_some(&last.report)
     }
 
     /// The recent reports of all other members.
-    pub(super) fn reports(&self) -> impl Iterator<Item = &ProgressReport> {
+    pub(crate) fn reports(&self) -> impl Iterator<Item = &ProgressReport> {
         self.members.others().filter_map(|member| self.report_of(member))
     }
 
@@ -226,12 +229,14 @@ impl Context {
     pub(super) fn prepare_report(&mut self, election: &Election) {
         let (progress, term) = (&self.progress, self.leadership.term);
         let is_able = self.is_able(election);
+        let awaits_reports = matches!(election, Election::Starting) && self.awaits_reminders();
         let flags = [
             (IN_SERVICE, is_in_service(election)),
             (ABLE, is_able),
             (INCOMPLETE, progress.observation.is_incomplete),
             (GAVE_WAY, progress.gave_way.is_some_and(|last| last.term == term)),
             (HAS_SERVED, !self.history.is_node_start),
+            (AWAITS_REPORTS, awaits_reports),
         ];
         let able_count = self.reports().filter(|it| has_flag(it, ABLE)).count();
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
@@ -249,10 +254,15 @@ impl Context {
             flags: flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum(),
             able_count: count(able_count + usize::from(is_able)),
             sound_count: count(self.sound_count(election)),
+            receiver_incarnation: 0,
+            receiver_candidate_term_id: -1,
+            receiver_log_term_id: -1,
+            receiver_log_position: 0,
         };
         let state = |it: &ProgressReport| (it.leader_member_id, it.stall, it.rank, it.flags);
         let unchanged_since = progress.sent.filter(|(sent, _)| state(sent) == state(&report));
-        let interval = self.wait(Wait::ReportInterval);
+        let interval =
+            self.wait(if awaits_reports { Wait::CanvassInterval } else { Wait::ReportInterval });
         if is_heartbeat_due(unchanged_since.map(|(_, at)| at), interval, self.mono()) {
             (self.progress.sent, self.progress.is_report_due) = (Some((report, self.mono())), true);
         }

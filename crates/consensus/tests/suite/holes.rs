@@ -65,6 +65,10 @@ fn report_of_leader(sound_count: i32) -> ProgressReport {
         flags: IN_SERVICE,
         able_count: sound_count,
         sound_count,
+        receiver_incarnation: 0,
+        receiver_candidate_term_id: -1,
+        receiver_log_term_id: -1,
+        receiver_log_position: 0,
     }
 }
 

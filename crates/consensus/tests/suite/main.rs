@@ -12,6 +12,7 @@ mod holes;
 mod lasting;
 mod loss;
 mod membership;
+mod older_copy;
 mod open_points;
 mod patience;
 mod phases;

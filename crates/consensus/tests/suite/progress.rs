@@ -41,6 +41,10 @@ pub(crate) fn report(from: MemberId) -> ProgressReport {
         flags: IN_SERVICE | ABLE,
         able_count: 1,
         sound_count: 3,
+        receiver_incarnation: 0,
+        receiver_candidate_term_id: -1,
+        receiver_log_term_id: -1,
+        receiver_log_position: 0,
     }
 }
 

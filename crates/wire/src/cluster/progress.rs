@@ -204,6 +204,8 @@ pub const GAVE_WAY: i32 = 4;
 pub const HAS_SERVED: i32 = 8;
 /// Flag of a [`ProgressReport`]: see [`MemberCondition::Incomplete`].
 pub const INCOMPLETE: i32 = 256;
+/// Flag of a [`ProgressReport`]: the sender has just started, and waits for the receiver's report.
+pub const AWAITS_REPORTS: i32 = 512;
 
 messages! {
     /// Messages about progress, between members on the consensus stream.
@@ -233,6 +235,13 @@ messages! {
             able_count: i32,
             /// How many members are sound, as far as it knows.
             sound_count: i32,
+            /// The directory of the receiver of which the following fields speak; 0 for none.
+            receiver_incarnation: i64 = 0,
+            /// The highest candidate term that the sender has seen with that directory.
+            receiver_candidate_term_id: i64 = -1,
+            /// Term and end of the committed entries that the receiver had synced there.
+            receiver_log_term_id: i64 = -1,
+            receiver_log_position: i64 = 0,
         }
     }
 }
@@ -259,12 +268,16 @@ mod tests {
             flags: IN_SERVICE,
             able_count: 1,
             sound_count: 2,
+            receiver_incarnation: 0,
+            receiver_candidate_term_id: -1,
+            receiver_log_term_id: -1,
+            receiver_log_position: 0,
         };
-        let mut bytes = [0; 80];
-        assert_eq!(report.encode(&mut bytes), Ok(80));
+        let mut bytes = [0; 112];
+        assert_eq!(report.encode(&mut bytes), Ok(112));
         assert_eq!(MemberProgress::decode(&bytes), Ok(Some(report.into())));
         assert_eq!(Peer::decode(&bytes), Ok(None));
-        assert!(MemberProgress::decode(&bytes[..79]).is_err());
+        assert!(MemberProgress::decode(&bytes[..111]).is_err());
     }
 
     #[test]

@@ -36,6 +36,8 @@ pub enum EventKey {
     ProposeList,
     /// The archive finds that the log recording is corrupt from this log index on.
     Corrupt(u8),
+    /// The member starts from a copy of its directory that has this many entries.
+    OlderCopy(u8),
     /// A snapshot at the commit position becomes durable.
     Snapshot,
     /// A purge, or a snapshot of another member.
@@ -60,6 +62,7 @@ impl EventKey {
             Self::Restart
                 | Self::Grow
                 | Self::KeepLog
+                | Self::OlderCopy(_)
                 | Self::LoseDisk
                 | Self::ReplaceDisk
                 | Self::Storage(StorageEvent::Install(..))
@@ -77,6 +80,7 @@ impl EventKey {
         matches!(
             self,
             Self::Corrupt(_)
+                | Self::OlderCopy(_)
                 | Self::Storage(StorageEvent::Install(_, Damage::Snapshot | Damage::Log(_)))
         )
     }
@@ -98,6 +102,7 @@ impl World {
             EventKey::LearnList => Event::LearnList,
             EventKey::ProposeList => Event::ProposeList,
             EventKey::Corrupt(from) => Event::Corrupt(usize::from(from)),
+            EventKey::OlderCopy(length) => Event::OlderCopy(usize::from(length)),
             EventKey::Snapshot => Event::Snapshot,
             EventKey::Storage(event) => Event::Storage(event),
             EventKey::Repair(event) => Event::Repair(event),
@@ -135,7 +140,7 @@ impl World {
             && (is_first || (0..self.setup.members).all(is_recovered))
     }
 
-    /// Events that make the recording of a member corrupt, one for each entry.
+    /// Events that make the recording of a member corrupt or short, one for each entry.
     pub(crate) fn corruption_events(
         &self,
         state: &State,
@@ -143,7 +148,7 @@ impl World {
     ) -> impl Iterator<Item = EventKey> + use<> {
         let may_corrupt = self.ghost(state).corruptions < self.setup.corruptions;
         let entries = if may_corrupt { self.member(state, member).node.disk.log.len() } else { 0 };
-        (0..entries as u8).map(EventKey::Corrupt)
+        (0..entries as u8).map(EventKey::Corrupt).chain(self.older_copy_events(state, member))
     }
 }
 

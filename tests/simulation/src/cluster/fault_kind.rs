@@ -219,6 +219,9 @@ named! {
         LonePanic: "lone-panic",
         /// All nodes get a build of the shop that no longer panics, one by one or at once.
         RepairedBuild: "repaired-build",
+        /// A member starts from an older copy of its directories, while the cluster depends on what
+        /// that copy lacks.
+        OlderCopy: "older-copy",
     }
 }
 
@@ -263,6 +266,7 @@ impl FaultKind {
         Self::LongOutage,
         Self::DisksInTurn,
         Self::ForeignFeed,
+        Self::OlderCopy,
     ];
 
     /// User events that need the shop. The careless releases come first.

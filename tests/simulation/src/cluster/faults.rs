@@ -81,6 +81,7 @@ impl SimulationRun {
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),
+            FaultKind::OlderCopy => return self.start_from_older_copy(member, rng),
             _ if FaultKind::THREATS.contains(&kind) => self.threaten(event, member, rng),
             FaultKind::SlowQuery => self.order_slow_query(rng),
             FaultKind::Activate => self.activate(),

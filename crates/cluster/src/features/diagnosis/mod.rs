@@ -54,17 +54,24 @@ enum Event {
     #[error("{0}")]
     RareHeartbeats(String),
     #[error(
-        "a part of the log recording is corrupt, and the other members elect no leader. This \
-         member needs a leader to recover its log: is more than one log corrupt? \
-         (docs/operating/repair.md)"
+        "a part of the log recording is corrupt or missing, and the other members elect no \
+         leader. This member needs a leader to recover its log: is more than one log corrupt, or \
+         another member down? (docs/operating/repair.md)"
     )]
     NoLeaderForRecovery,
+    #[error(
+        "member {0} knows that this member had synced more of the log than it has now: its \
+         directory is an older copy, or its disk has lost writes. It keeps its log, and votes \
+         again once it has the missing part (docs/operating/repair.md)"
+    )]
+    OlderCopy(i32),
 }
 
 pub(crate) struct Diagnosis {
     timeouts: Timeouts,
     heartbeats: HeartbeatWatch,
     unreported: Option<Event>,
+    has_reported_witness: bool,
     loss_report: ReportTimer,
     obstacle_report: ReportTimer,
 }
@@ -81,6 +88,10 @@ impl Feature for Diagnosis {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         member.errors.report_all(self.unreported.take());
         let status = member.core.status();
+        if let Some(witness) = status.witness_of_loss().filter(|_| !self.has_reported_witness) {
+            self.has_reported_witness = true;
+            member.errors.report(Event::OlderCopy(witness.0));
+        }
         let is_leaderless = status.election_state() == ElectionState::Canvass;
         // A member that has lost a part of its log does not vote. It reports the loss (see below)
         // instead of an obstacle to the election.
@@ -100,7 +111,14 @@ impl Diagnosis {
     pub(super) fn new(member: &Member) -> Self {
         let (heartbeats, loss_report, obstacle_report) = Default::default();
         let timeouts = member.settings.consensus.timeouts;
-        Self { timeouts, heartbeats, unreported: None, loss_report, obstacle_report }
+        Self {
+            timeouts,
+            heartbeats,
+            unreported: None,
+            has_reported_witness: false,
+            loss_report,
+            obstacle_report,
+        }
     }
 
     /// `None` if there is a leader, and this member's own stall explains why it does not follow.

@@ -46,6 +46,13 @@ pub(in crate::cluster) struct Releases {
     builds: u64,
 }
 
+impl Releases {
+    /// Whether no release is under way, which could restart any member at any time.
+    pub(in crate::cluster) const fn is_idle(&self) -> bool {
+        self.current.is_none()
+    }
+}
+
 /// How a new program differs from the earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {

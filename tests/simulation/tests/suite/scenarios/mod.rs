@@ -24,6 +24,7 @@ mod lasting_faults;
 mod log;
 mod low_disk;
 mod message_lengths;
+mod older_copies;
 mod queries;
 mod records;
 mod replacement;
