@@ -251,7 +251,11 @@ pub(super) fn leaf(id: TypeId) -> Schema {
     macro_rules! is {
         ($($type:ty),*) => { [$(TypeId::of::<$type>()),*].contains(&id) };
     }
-    let range = |min: i64, max: u64| json!({"type": "integer", "minimum": min, "maximum": max});
+    // Generators take 32 bits for an integer without a format, and most do for an unsigned format.
+    let range = |min: i64, max: u64| {
+        let format = if i32::try_from(max).is_ok() { "int32" } else { "int64" };
+        json!({"type": "integer", "format": format, "minimum": min, "maximum": max})
+    };
     let least = i64::from(is!(num::NonZeroU8, num::NonZeroU16, num::NonZeroU32))
         + i64::from(is!(num::NonZeroU64, num::NonZeroUsize));
     match () {
@@ -270,8 +274,8 @@ pub(super) fn leaf(id: TypeId) -> Schema {
         () if is!(i16) => range(-(1 << 15), (1 << 15) - 1),
         () if is!(i32) => range(-(1 << 31), (1 << 31) - 1),
         () if is!(i64, isize) => range(i64::MIN, (1 << 63) - 1),
-        () if is!(u128) => json!({"type": "integer", "minimum": 0}),
-        () if is!(i128) => json!({"type": "integer"}),
+        () if is!(u128) => json!({"type": "integer", "format": "int64", "minimum": 0}),
+        () if is!(i128) => json!({"type": "integer", "format": "int64"}),
         () if is!(serde_bytes::ByteBuf) => list(range(0, u8::MAX.into()), None),
         () if is!(std::time::Duration) => {
             object([("secs", range(0, u64::MAX)), ("nanos", range(0, 999_999_999))])

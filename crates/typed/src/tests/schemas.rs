@@ -29,7 +29,7 @@ fn a_struct_has_the_names_of_serde_and_requires_what_is_always_there() {
         }
     }
     let properties = json!({
-        "seatCount": {"type": "integer", "minimum": 0, "maximum": 255},
+        "seatCount": {"type": "integer", "format": "int32", "minimum": 0, "maximum": 255},
         "coupon": {"anyOf": [{"type": "string"}, {"type": "null"}]},
         "tags": {"type": "object", "additionalProperties": {"type": "boolean"}},
         "id": {},
@@ -38,6 +38,13 @@ fn a_struct_has_the_names_of_serde_and_requires_what_is_always_there() {
     let required = ["seatCount", "id", "note"];
     let expected = json!({"type": "object", "properties": properties, "required": required});
     assert_eq!(schemas::<Order>()["Order"], expected);
+}
+
+#[test]
+fn an_integer_beyond_31_bits_has_the_format_int64() {
+    let schema = <(u16, i32, u32, i64, u64, u128)>::json_schema_of_type(&mut Types::default());
+    let formats = schema["prefixItems"].as_array().unwrap().iter().map(|it| &it["format"]);
+    assert!(formats.eq(&["int32", "int32", "int64", "int64", "int64", "int64"]), "{schema}");
 }
 
 #[test]
