@@ -8,7 +8,7 @@ use coracle::typed::TestService;
 use super::access::Notes;
 use super::expiry::{self, Seats};
 use super::member::Member;
-use super::other_system::{self, Answer, Shop, charge_open_orders};
+use super::other_system::{self, Answer, OrderId, Shop, charge_open_orders};
 
 #[test]
 fn a_hold_expires_also_across_a_restart_unless_its_holder_pays() {
@@ -25,12 +25,16 @@ fn a_hold_expires_also_across_a_restart_unless_its_holder_pays() {
     assert!(!seats.execute(&pay(1, "ann")));
 }
 
+fn order_id(number: u64) -> OrderId {
+    OrderId(uuid::Uuid::from_u64_pair(7, number))
+}
+
 #[test]
 fn each_order_is_charged_once_although_answers_of_the_provider_are_lost() {
     let member = Member::launch::<Shop>(29_500);
     let shop = member.client::<Shop>();
     for amount in 1..=150 {
-        shop.execute(&other_system::Command::Order { amount }).unwrap();
+        shop.execute(&other_system::Command::Order { order: order_id(amount), amount }).unwrap();
     }
     // The provider charges at the first call with a key. For odd amounts, that answer is lost.
     let (mut charged, mut calls) = (BTreeMap::new(), 0);
@@ -41,7 +45,7 @@ fn each_order_is_charged_once_although_answers_of_the_provider_are_lost() {
             (is_repeated || amount.is_multiple_of(2)).then_some(true)
         };
         charge_open_orders(&shop, provider).unwrap();
-        assert!(matches!(shop.query(&0).unwrap(), Answer::Open(it) if it.len() == open_orders));
+        assert!(matches!(shop.query(&None).unwrap(), Answer::Open(it) if it.len() == open_orders));
     }
     assert_eq!((charged.values().sum::<u64>(), calls), (150 * 151 / 2, 150 + 75));
 }
@@ -49,11 +53,13 @@ fn each_order_is_charged_once_although_answers_of_the_provider_are_lost() {
 #[test]
 fn a_second_worker_does_not_change_a_settled_order() {
     let mut shop = TestService::<Shop>::default();
-    shop.execute(&other_system::Command::Order { amount: 5 });
+    let order = order_id(1);
     for is_paid in [true, false] {
-        shop.execute(&other_system::Command::Settle { order: 1, is_paid });
+        shop.execute(&other_system::Command::Order { order, amount: 5 });
+        shop.execute(&other_system::Command::Settle { order, is_paid });
     }
-    assert_eq!(shop.state().settled.get(&1), Some(&true));
+    shop.restart();
+    assert_eq!(shop.state().settled.get(&order), Some(&true));
 }
 
 #[test]
