@@ -40,7 +40,8 @@ enum {
     CORACLE_MESSAGE_TOO_LONG = -6,
     /* The message was not sent, so it is safe to send it again. */
     CORACLE_SEND_TIMEOUT = -7,
-    /* The connection keeps sending the message. A new request would be executed too. */
+    /* The connection keeps sending the message. A new request would be executed too: see
+     * coracle_take_pending. */
     CORACLE_ANSWER_TIMEOUT = -8,
     /* The service has forgotten the client: the message may or may not have been executed. */
     CORACLE_FORGOTTEN = -9,
@@ -53,7 +54,8 @@ enum {
     CORACLE_ANSWER_TOO_LONG = -13,
     /* The next events of the feed are no longer kept. */
     CORACLE_TOO_LATE = -14,
-    /* The feed never had the event of this place: the cluster was restored, or is another one. */
+    /* This history never had the event of this place, or the report of this cursor: the cluster
+     * was restored, or is another one. */
     CORACLE_OTHER_HISTORY = -15
 };
 
@@ -72,7 +74,7 @@ enum {
     /* count: so many messages and events were dropped, because 16 MiB of them were not received. */
     CORACLE_DROPPED = 6,
     /* number, payload: the next report for the option `recipient`. By default the next
-     * coracle_receive or coracle_close acknowledges it. */
+     * coracle_receive or coracle_close of the same thread acknowledges it. */
     CORACLE_REPORT = 7,
     /* count, number: the service has discarded so many reports, the last one with this number. */
     CORACLE_REPORTS_LOST = 8,
@@ -81,6 +83,7 @@ enum {
 };
 
 typedef struct coracle_connection coracle_connection;
+typedef struct coracle_pending coracle_pending;
 
 /* Fields that the kind does not set are zero. Pass it to coracle_received_free after use. */
 typedef struct coracle_received {
@@ -110,6 +113,22 @@ int coracle_connect(const char *members, const char *const *options,
 /* Sends a message, and waits for its answer. After an error, *answer is all zeros. */
 int coracle_request(coracle_connection *connection, const void *message, size_t length,
                     coracle_received *answer);
+
+/*
+ * After coracle_request has returned CORACLE_ANSWER_TIMEOUT, and until the next error of this
+ * thread: takes that request, for coracle_wait and then coracle_pending_free. Otherwise NULL.
+ */
+coracle_pending *coracle_take_pending(void);
+
+/*
+ * Waits on for the answer of the same execution, with a negative timeout without a limit. It can be
+ * called again after CORACLE_ANSWER_TIMEOUT. No other thread may use `pending` meanwhile.
+ */
+int coracle_wait(coracle_connection *connection, coracle_pending *pending, int64_t timeout_ms,
+                 coracle_received *answer);
+
+/* Frees a request. If it has no answer yet, its message is still executed. */
+void coracle_pending_free(coracle_pending *pending);
 
 /* Reads the service's state without a message in the log. After an error, *answer is all zeros. */
 int coracle_query(coracle_connection *connection, const void *query, size_t length,
@@ -149,6 +168,9 @@ int coracle_receive(coracle_connection *connection, int64_t timeout_ms, coracle_
 
 /* Acknowledges all reports up to the one with this number: for auto_acknowledge=false. */
 int coracle_acknowledge(coracle_connection *connection, uint64_t number);
+
+/* Writes the cursor after the last report that coracle_receive has returned: for reports_after. */
+int coracle_report_cursor(coracle_connection *connection, coracle_place *cursor);
 
 /* Frees the payload, and sets all fields to zero. The caller must not have changed the fields. */
 void coracle_received_free(coracle_received *received);

@@ -8,7 +8,7 @@ use crate::result::{NOTHING, OK, catch_errors};
 use crate::{required, usable};
 
 /// A C string. The longest place has 28 characters.
-type Place = [u8; 32];
+pub(crate) type Place = [u8; 32];
 
 /// `coracle_event` of the header.
 #[repr(C)]
@@ -51,7 +51,7 @@ pub extern "C" fn coracle_read_feed(
     })
 }
 
-fn text_of(place: FeedPlace) -> Place {
+pub(crate) fn text_of(place: impl ToString) -> Place {
     let (mut bytes, text) = (Place::default(), place.to_string());
     bytes[..text.len()].copy_from_slice(text.as_bytes());
     bytes

@@ -8,6 +8,7 @@
 #![allow(unsafe_code)]
 
 mod feed;
+mod pending;
 mod received;
 mod result;
 
@@ -19,6 +20,7 @@ use connection::Received;
 use connection::{ClusterConnection, ConnectOptions, ConnectionError};
 
 pub use feed::{CEvent, coracle_read_feed};
+pub use pending::{CPending, coracle_pending_free, coracle_take_pending, coracle_wait};
 pub use received::CReceived;
 use result::{NOTHING, OK, catch_errors};
 
@@ -120,8 +122,7 @@ pub extern "C" fn coracle_receive(
 ) -> c_int {
     catch_errors(|| {
         let received = required(received, "received")?.write(CReceived::EMPTY);
-        let timeout = u64::try_from(timeout_ms).map_or(Duration::MAX, Duration::from_millis);
-        let Some(next) = usable(connection)?.receive(timeout)? else {
+        let Some(next) = usable(connection)?.receive(to_timeout(timeout_ms))? else {
             return Ok(NOTHING);
         };
         *received = next.into();
@@ -136,6 +137,18 @@ pub extern "C" fn coracle_acknowledge(
     number: u64,
 ) -> c_int {
     catch_errors(|| usable(connection)?.acknowledge(number).map(|()| OK))
+}
+
+/// Writes the cursor after the last report that [`coracle_receive`] has returned.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_report_cursor(
+    connection: Option<&ClusterConnection>,
+    cursor: Out<'_, feed::Place>,
+) -> c_int {
+    catch_errors(|| {
+        required(cursor, "cursor")?.write(feed::text_of(usable(connection)?.report_cursor()));
+        Ok(OK)
+    })
 }
 
 /// Frees the payload, and sets all fields to zero.
@@ -195,6 +208,11 @@ pub extern "C" fn coracle_last_error() -> *const c_char {
 
 fn usable(connection: Option<&ClusterConnection>) -> Result<&ClusterConnection, ConnectionError> {
     required(connection, "connection")?.check_process()
+}
+
+/// A negative time is no limit.
+fn to_timeout(timeout_ms: i64) -> Duration {
+    u64::try_from(timeout_ms).map_or(Duration::MAX, Duration::from_millis)
 }
 
 fn required<T>(pointer: Option<T>, name: &str) -> Result<T, ConnectionError> {

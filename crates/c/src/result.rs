@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::ffi::{CString, c_char, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use connection::{ConnectionError, FeedError};
+use connection::{ConnectionError, FeedError, ReportError};
 
 pub(crate) const OK: c_int = 0;
 pub(crate) const NOTHING: c_int = 1;
@@ -40,6 +40,7 @@ pub(crate) fn catch_errors(body: impl FnOnce() -> Result<c_int, ConnectionError>
     // `try_with` fails if C calls this library while the thread is exiting, after `LAST_ERROR` was
     // destroyed. The message is then not stored.
     let _ = LAST_ERROR.try_with(|last| last.replace(text));
+    crate::pending::on_error(&error);
     code_of(&error)
 }
 
@@ -65,7 +66,8 @@ const fn code_of(error: &ConnectionError) -> c_int {
         ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => QUERY_REFUSED,
         ConnectionError::QueryTimeout { .. } => QUERY_TIMEOUT,
         ConnectionError::Feed(FeedError::TooLate { .. }) => TOO_LATE,
-        ConnectionError::Feed(FeedError::OtherHistory { .. }) => OTHER_HISTORY,
+        ConnectionError::Feed(FeedError::OtherHistory { .. })
+        | ConnectionError::Reports(ReportError::UnknownNumber { .. }) => OTHER_HISTORY,
         ConnectionError::Feed(FeedError::InvalidPlace(_)) => INVALID_ARGUMENT,
         _ => FAILED,
     }

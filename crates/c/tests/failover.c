@@ -50,6 +50,28 @@ static void check_invalid_calls(coracle_connection *cluster) {
     coracle_free(NULL);
 }
 
+/* Sends messages until one times out. Returns how many that were. */
+static uint64_t check_late_answer(const char *members) {
+    const char *impatient[] = {"timeout=0s", NULL};
+    coracle_connection *cluster;
+    coracle_received answer;
+    coracle_place cursor;
+    CHECK(coracle_connect(members, impatient, &cluster) == CORACLE_OK);
+    uint64_t sent = 1;
+    for (; coracle_request(cluster, "late", 4, &answer) == CORACLE_OK; sent++) {
+        coracle_received_free(&answer);
+    }
+    coracle_pending *pending = coracle_take_pending();
+    CHECK(pending != NULL && coracle_take_pending() == NULL);
+    CHECK(coracle_wait(cluster, pending, 60000, &answer) == CORACLE_OK);
+    CHECK(strcmp((const char *)answer.payload, "late") == 0);
+    CHECK(coracle_report_cursor(cluster, &cursor) == CORACLE_OK && strcmp(cursor.text, "0") == 0);
+    coracle_received_free(&answer);
+    coracle_pending_free(pending);
+    coracle_free(cluster);
+    return sent;
+}
+
 /* Each message contains its own number. Returns how many were sent. */
 static uint64_t send_across_election(coracle_connection *cluster) {
     static char is_answered[MESSAGES_MAX + 1];
@@ -90,7 +112,8 @@ int main(int argc, char **argv) {
     CHECK(coracle_connect(argv[1], NULL, &cluster) == CORACLE_OK);
     check_invalid_calls(cluster);
 
-    uint64_t sent = send_across_election(cluster);
+    uint64_t sent = check_late_answer(argv[1]);
+    sent += send_across_election(cluster);
     CHECK(coracle_request(cluster, NULL, 0, &answer) == CORACLE_OK);
     CHECK(answer.length == 0 && answer.payload[0] == 0);
     coracle_received_free(&answer);

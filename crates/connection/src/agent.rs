@@ -135,8 +135,8 @@ impl<H: Host> ConnectionAgent<H> {
         } else {
             Exchange::without_numbers()
         };
-        let after = options.reports_after.cast_signed();
-        exchange.report_receiver = options.recipient.map(|it| ReportReceiver::new(it, after));
+        let after = options.reports_after;
+        exchange.report_receiver = options.recipient.map(|it| ReportReceiver::at(it, after));
         if options.is_read_only {
             let status = WorkerEvent::Status(ConnectionStatus::ReadOnly);
             exchange.events.extend([status, WorkerEvent::Open { longest_message: 0 }]);

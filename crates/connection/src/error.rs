@@ -1,9 +1,12 @@
 //! The errors and the status of a connection.
 
 use std::fmt;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cluster_client::reports::ReportError;
+
+use super::PendingAnswer;
 
 /// Why a connection could not be opened, or a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,8 +38,9 @@ pub enum ConnectionError {
          connect with the option numbered set to true"
     )]
     ServiceNeedsNumbers,
-    /// The connection has ended, because it cannot receive the reports of its
-    /// [recipient](super::ConnectOptions::recipient).
+    /// The connection cannot receive the reports of its
+    /// [recipient](super::ConnectOptions::recipient). Except after [`ReportError::Unhandled`], it
+    /// has ended.
     #[error(transparent)]
     Reports(ReportError),
     /// A consumer cannot continue from its place.
@@ -62,8 +66,9 @@ pub enum ConnectionError {
     )]
     SendTimeout { waited: Duration, status: ConnectionStatus },
     /// The connection keeps sending the message until it is answered or the connection is closed.
+    /// Do not repeat the request, but wait on with [`ConnectionError::take_pending`].
     #[error("no answer within {waited:?}, but the message may still be executed ({status})")]
-    AnswerTimeout { waited: Duration, status: ConnectionStatus },
+    AnswerTimeout { waited: Duration, status: ConnectionStatus, pending: LateAnswer },
     /// The service has dropped its record of this client, usually to make room for other clients.
     /// The connection continues as a new client.
     #[error("the service has forgotten this client: the message may or may not have been executed")]
@@ -85,6 +90,34 @@ pub enum ConnectionError {
     #[error("{0}")]
     Failed(String),
 }
+
+impl ConnectionError {
+    /// After an `AnswerTimeout` of a request: the future answer of the same execution. It can be
+    /// taken once, from this error or a clone of it.
+    #[must_use]
+    pub fn take_pending(&self) -> Option<PendingAnswer> {
+        let Self::AnswerTimeout { pending, .. } = self else { return None };
+        pending.0.as_ref()?.lock().ok()?.take()
+    }
+}
+
+/// Holds the answer for [`ConnectionError::take_pending`]. Comparisons of errors ignore it.
+#[derive(Clone, Debug, Default)]
+pub struct LateAnswer(Option<Arc<Mutex<Option<PendingAnswer>>>>);
+
+impl From<PendingAnswer> for LateAnswer {
+    fn from(pending: PendingAnswer) -> Self {
+        Self(Some(Arc::new(Mutex::new(Some(pending)))))
+    }
+}
+
+impl PartialEq for LateAnswer {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for LateAnswer {}
 
 /// Whether a connection can reach the leader at the moment.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,8 +17,8 @@ pub enum Received {
     /// it, by default in milliseconds since 1970.
     Message { timestamp: i64, payload: Vec<u8> },
     /// The next report: a numbered message that the service's `Outbox` keeps until the connection's
-    /// [recipient](super::ConnectOptions::recipient) acknowledges it. By default the next call of
-    /// `receive` or `close` does. The connection never drops a report.
+    /// [recipient](super::ConnectOptions::recipient) acknowledges it. By default the next `receive`
+    /// or `close` of the same thread or task does. The connection never drops a report.
     Report { number: u64, payload: Vec<u8> },
     /// The service has discarded the next `count` reports, which end with the number `last`.
     ReportsLost { count: u64, last: u64 },

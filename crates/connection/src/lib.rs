@@ -37,6 +37,7 @@ mod thread;
 mod window;
 
 use std::fmt;
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -44,12 +45,12 @@ use std::time::Duration;
 
 pub use blocking::block_on;
 #[doc(inline)]
-pub use cluster_client::{
-    FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy, reports::ReportError,
-};
+pub use cluster_client::reports::{InvalidCursor, ReportCursor, ReportError};
+#[doc(inline)]
+pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy};
 #[doc(inline)]
 pub use driver::config::Encryption;
-pub use error::{ConnectionError, ConnectionStatus};
+pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
 pub use options::{ConnectOptions, DriverChoice};
 pub use query::PendingQuery;
@@ -82,8 +83,6 @@ pub struct ClusterConnection {
     timeout: Duration,
     is_numbered: bool,
     is_read_only: bool,
-    auto_acknowledge: bool,
-    reports_after: u64,
 }
 
 impl ClusterConnection {
@@ -128,27 +127,29 @@ impl ClusterConnection {
     }
 
     fn new(options: &ConnectOptions, ports: &runtime::Ports) -> Self {
-        let (window, network) = (window::Window::new(options.window), Arc::clone(&ports.network));
+        let network = Arc::clone(&ports.network);
         Self {
-            mailbox: Arc::new(Mailbox::new(window, Box::new(move || network.wake()))),
+            mailbox: Arc::new(Mailbox::new(options, Box::new(move || network.wake()))),
             worker: None,
             timeout: options.timeout,
             is_numbered: options.is_numbered,
             is_read_only: options.is_read_only,
-            auto_acknowledge: options.auto_acknowledge,
-            reports_after: options.reports_after,
         }
     }
 
     /// Sends a message, and returns the service's answer to it.
     ///
     /// # Errors
-    /// As [`ClusterConnection::start_request`] and [`PendingAnswer::wait`].
+    /// As [`ClusterConnection::start_request`] and [`PendingAnswer::wait`]. After a timeout,
+    /// [`ConnectionError::take_pending`] lets the caller wait on.
     pub fn request(&self, message: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         let deadline = blocking::Deadline::after(self.timeout);
         let mut pending = self.start_request(message)?;
         let answer = block_on(Pin::new(&mut pending), deadline.remaining());
-        answer.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)))
+        answer.unwrap_or_else(|| {
+            let (waited, status) = (self.timeout, self.status());
+            Err(ConnectionError::AnswerTimeout { waited, status, pending: pending.into() })
+        })
     }
 
     /// Like [`ClusterConnection::request`]. If the future is dropped, the message is executed once
@@ -209,11 +210,12 @@ impl ClusterConnection {
     /// Returns what arrived next: an answer to [`ClusterConnection::send`], another message of the
     /// service, or an event of the connection. Returns `None` if nothing arrives within `timeout`.
     ///
-    /// Each call acknowledges every [`Received::Report`] that earlier calls have returned, unless
-    /// [`ConnectOptions::auto_acknowledge`] is false.
+    /// Each call acknowledges the [`Received::Report`] that the same thread or task has got before,
+    /// unless [`ConnectOptions::auto_acknowledge`] is false.
     ///
     /// # Errors
-    /// The connection has ended, and earlier calls have returned everything that had arrived.
+    /// The connection has ended, and earlier calls have returned everything that had arrived; or
+    /// [`ReportError::Unhandled`].
     pub fn receive(&self, timeout: Duration) -> Result<Option<Received>, ConnectionError> {
         block_on(pin!(self.receive_async()), timeout).transpose()
     }
@@ -223,7 +225,7 @@ impl ClusterConnection {
     /// # Errors
     /// As [`ClusterConnection::receive`].
     pub async fn receive_async(&self) -> Result<Received, ConnectionError> {
-        self.acknowledge_returned();
+        self.acknowledge_own().await;
         Call::new(&self.mailbox).receive().await
     }
 
@@ -234,15 +236,32 @@ impl ClusterConnection {
     /// # Errors
     /// `receive` has not returned that report yet, or the connection has ended.
     pub fn acknowledge(&self, number: u64) -> Result<(), ConnectionError> {
-        // The connection has acknowledged those when it opened.
-        let number = if number > self.reports_after { number } else { 0 };
         self.mailbox.confirm_reports_up_to(number)
     }
 
-    fn acknowledge_returned(&self) {
-        if self.auto_acknowledge {
-            self.mailbox.confirm_reports();
-        }
+    /// The cursor after the last report that `receive` has returned, for
+    /// [`ConnectOptions::reports_after`].
+    #[must_use]
+    pub fn report_cursor(&self) -> ReportCursor {
+        self.mailbox.report_cursor()
+    }
+
+    /// For a client that cannot hand this report over: `receive` fails until it is acknowledged.
+    #[doc(hidden)]
+    pub fn hold_report(&self, number: u64) {
+        self.mailbox.hold_report(number);
+    }
+
+    /// For an event loop whose calls have wakers of their own: acknowledges as if each caller had
+    /// called `receive` again.
+    #[doc(hidden)]
+    pub fn acknowledge_returned(&self) {
+        self.mailbox.confirm_reports(None);
+    }
+
+    async fn acknowledge_own(&self) {
+        let caller = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        self.mailbox.confirm_reports(Some(&caller));
     }
 
     /// Waits until all messages are answered. Without numbered messages, waits until the media
@@ -263,7 +282,7 @@ impl ClusterConnection {
     pub fn close(&self) -> Result<(), ConnectionError> {
         let flushed = block_on(pin!(self.flush_async()), self.timeout);
         let flushed = flushed.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)));
-        self.acknowledge_returned();
+        block_on(pin!(self.acknowledge_own()), Duration::ZERO);
         self.abort();
         flushed
     }
@@ -362,7 +381,14 @@ impl PendingAnswer {
     /// No answer arrived in time, the service has forgotten the client, or the connection has
     /// ended. The message may or may not have been executed.
     pub fn wait(&mut self) -> Result<Vec<u8>, ConnectionError> {
-        let timeout = self.timeout;
+        self.wait_for(self.timeout)
+    }
+
+    /// Like [`PendingAnswer::wait`], with another time limit than that of the connection.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn wait_for(&mut self, timeout: Duration) -> Result<Vec<u8>, ConnectionError> {
         let answer = block_on(Pin::new(&mut *self), timeout);
         answer.unwrap_or_else(|| Err(answer_timeout(self.call.mailbox(), timeout)))
     }
@@ -383,5 +409,9 @@ impl fmt::Debug for PendingAnswer {
 }
 
 fn answer_timeout(mailbox: &Mailbox, waited: Duration) -> ConnectionError {
-    ConnectionError::AnswerTimeout { waited, status: mailbox.status() }
+    ConnectionError::AnswerTimeout {
+        waited,
+        status: mailbox.status(),
+        pending: LateAnswer::default(),
+    }
 }

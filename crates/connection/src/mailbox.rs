@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use cluster_client::LogIdentity;
+use cluster_client::reports::ReportCursor;
 use runtime::Nanos;
 
 use super::calls::{CallId, Calls, Payload, into_vec};
@@ -21,7 +22,7 @@ use super::message_queue::MessageQueue;
 use super::query::QueryTable;
 use super::reports::ReportProgress;
 use super::window::Window;
-use super::{ConnectionError, ConnectionStatus, Received};
+use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
 
 /// An event that the worker thread passes to the callers.
 #[derive(Debug, PartialEq, Eq)]
@@ -79,7 +80,7 @@ struct State {
 }
 
 impl Mailbox {
-    pub(crate) fn new(window: Window, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
+    pub(crate) fn new(options: &ConnectOptions, wake_worker: Box<dyn Fn() + Send + Sync>) -> Self {
         let state = State {
             status: ConnectionStatus::Closed,
             longest_message: None,
@@ -89,11 +90,11 @@ impl Mailbox {
             is_worker_asleep: false,
             last_number: 0,
             unfinished_messages: 0,
-            window,
+            window: Window::new(options.window),
             used_slots: 0,
             requests: VecDeque::new(),
             inbox: Inbox::default(),
-            report_progress: ReportProgress::default(),
+            report_progress: ReportProgress::new(options),
             calls: Calls::default(),
             waiting_for_slot: BTreeSet::new(),
             waiting_for_inbox: BTreeSet::new(),
@@ -127,6 +128,9 @@ impl Mailbox {
             state.is_worker_asleep = false;
             state.wakers_to_call.reserve(events.len());
             events.drain(..).for_each(|event| state.on_event(event, now));
+            if state.report_progress.on_time(now) {
+                state.wake(|state| &mut state.waiting_for_inbox);
+            }
             let count = state.outgoing.len();
             if count > 0 {
                 unsent.append(&mut state.outgoing);
@@ -145,11 +149,14 @@ impl Mailbox {
         })
     }
 
-    /// Lets the worker acknowledge the service's reports that `receive` has returned.
-    pub(crate) fn confirm_reports(&self) {
+    /// Lets the worker acknowledge the service's reports that `receive` has returned to `caller`,
+    /// or to any caller.
+    pub(crate) fn confirm_reports(&self, caller: Option<&Waker>) {
         // Wakes the worker only once the inbox is empty, so that a batch of reports costs one
         // system call.
-        if self.with_state(|state| state.report_progress.confirm() && state.inbox.is_empty()) {
+        if self.with_state(|it| {
+            it.report_progress.confirm(caller, &mut it.wakers_to_call) && it.inbox.is_empty()
+        }) {
             self.wake_worker();
         }
     }
@@ -157,12 +164,22 @@ impl Mailbox {
     /// Lets the worker acknowledge the service's reports up to `number`.
     pub(crate) fn confirm_reports_up_to(&self, number: u64) -> Result<(), ConnectionError> {
         let confirm = |state: &mut State| {
-            state.error_if_ended().unwrap_or_else(|| state.report_progress.confirm_up_to(number))
+            state.error_if_ended().unwrap_or_else(|| {
+                state.report_progress.confirm_up_to(number, &mut state.wakers_to_call)
+            })
         };
         if self.with_state(confirm)? {
             self.wake_worker();
         }
         Ok(())
+    }
+
+    pub(crate) fn hold_report(&self, number: u64) {
+        self.with_state(|state| state.report_progress.hold(number, 1, None));
+    }
+
+    pub(crate) fn report_cursor(&self) -> ReportCursor {
+        self.with_state(|state| state.report_progress.returned)
     }
 
     /// The number of the service's last report that may be acknowledged.
@@ -321,6 +338,22 @@ impl State {
         }))
     }
 
+    fn receive(&mut self, id: CallId, caller: &Waker) -> Option<Result<Received, ConnectionError>> {
+        if let Some(error) = self.report_progress.error() {
+            return self.error_if_ended().or(Some(Err(error)));
+        }
+        let had_room = self.inbox.has_room_for_answers();
+        let Some(received) = self.inbox.pop() else {
+            self.waiting_for_inbox.insert(id);
+            return self.error_if_ended();
+        };
+        self.report_progress.on_returned(&received, caller);
+        if !had_room && self.inbox.has_room_for_answers() {
+            self.wake(|state| &mut state.waiting_for_inbox);
+        }
+        Some(Ok(received))
+    }
+
     /// Wakes the calls in one of the sets of waiting calls, and empties the set.
     fn wake(&mut self, set: impl FnOnce(&mut Self) -> &mut BTreeSet<CallId>) {
         for id in mem::take(set(self)) {
@@ -430,19 +463,7 @@ impl Call {
     }
 
     pub(crate) async fn receive(&self) -> Result<Received, ConnectionError> {
-        self.retry_until(|state| {
-            let had_room = state.inbox.has_room_for_answers();
-            let Some(received) = state.inbox.pop() else {
-                state.waiting_for_inbox.insert(self.id);
-                return state.error_if_ended();
-            };
-            state.report_progress.on_returned(&received);
-            if !had_room && state.inbox.has_room_for_answers() {
-                state.wake(|state| &mut state.waiting_for_inbox);
-            }
-            Some(Ok(received))
-        })
-        .await
+        poll_fn(|context| self.poll(context, |it| it.receive(self.id, context.waker()))).await
     }
 
     pub(crate) async fn flush(&self) -> Result<(), ConnectionError> {
@@ -504,7 +525,8 @@ mod tests {
     use super::*;
 
     fn open_mailbox(window: usize) -> Arc<Mailbox> {
-        let mailbox = Arc::new(Mailbox::new(Window::new(Some(window)), Box::new(|| ())));
+        let mailbox =
+            Arc::new(Mailbox::new(&ConnectOptions::new().window(window), Box::new(|| ())));
         deliver(&mailbox, WorkerEvent::Open { longest_message: 100 });
         mailbox
     }

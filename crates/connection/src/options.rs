@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cluster_client::reports::ReportCursor;
 use driver::config::Encryption;
 use runtime::Nanos;
 use runtime::config::Setting;
@@ -48,7 +49,7 @@ pub struct ConnectOptions {
     pub(crate) driver: DriverChoice,
     pub(crate) name: String,
     pub(crate) recipient: Option<i64>,
-    pub(crate) reports_after: u64,
+    pub(crate) reports_after: ReportCursor,
     pub(crate) auto_acknowledge: bool,
 }
 
@@ -76,7 +77,7 @@ impl ConnectOptions {
             driver: DriverChoice::Automatic,
             name: String::new(),
             recipient: None,
-            reports_after: 0,
+            reports_after: ReportCursor::default(),
             auto_acknowledge: true,
         }
     }
@@ -173,14 +174,14 @@ impl ConnectOptions {
         Self { recipient: Some(recipient), ..self }
     }
 
-    /// The number of the last report that the program has processed. With 0, the default, reports
-    /// begin with the first one that no client has acknowledged.
-    pub fn reports_after(self, number: u64) -> Self {
-        Self { reports_after: number, ..self }
+    /// The cursor after the last report that the program has processed, or the number of that. By
+    /// default reports begin with the first one that no client has acknowledged.
+    pub fn reports_after(self, cursor: impl Into<ReportCursor>) -> Self {
+        Self { reports_after: cursor.into(), ..self }
     }
 
-    /// Whether `receive` and `close` acknowledge the reports that `receive` has returned before;
-    /// true by default. Otherwise only
+    /// Whether `receive` and `close` acknowledge the reports that `receive` has returned to the
+    /// same thread or task; true by default. Otherwise only
     /// [`ClusterConnection::acknowledge`](super::ClusterConnection::acknowledge) does.
     pub fn auto_acknowledge(self, auto_acknowledge: bool) -> Self {
         Self { auto_acknowledge, ..self }
@@ -218,7 +219,7 @@ impl ConnectOptions {
             "recipient" => self.recipient(text.parse().map_err(|_| "expected a whole number")?),
             "auto_acknowledge" => self.auto_acknowledge(Setting::parse(text)?),
             "reports_after" => {
-                self.reports_after(text.parse().map_err(|_| "expected the number of a report")?)
+                self.reports_after(text.parse::<ReportCursor>().map_err(|it| it.to_string())?)
             }
             _ => {
                 return Err("unknown option, expected numbered, secret, secret_file, key_file, \
@@ -247,10 +248,10 @@ impl ConnectOptions {
         if let Some(length) = self.term_length.filter(|length| !is_term_length(*length)) {
             return Err(invalid("term_length", length, "expected a power of two from 64k to 1g"));
         }
-        if self.reports_after > 0 && self.recipient.is_none() {
+        if self.reports_after.number() > 0 && self.recipient.is_none() {
             return Err(invalid("reports_after", self.reports_after, "needs the option recipient"));
         }
-        if i64::try_from(self.reports_after).is_err() {
+        if i64::try_from(self.reports_after.number()).is_err() {
             return Err(invalid("reports_after", self.reports_after, "expected less than 2^63"));
         }
         if self.secret.bytes().len() > SECRET_BYTES_MAX {

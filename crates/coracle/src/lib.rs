@@ -89,7 +89,7 @@ pub use cluster_client::{FeedError, FeedEvent, FeedPlace, TableCopy};
 #[doc(inline)]
 pub use connection;
 #[doc(inline)]
-pub use connection::{ClusterConnection, ConnectOptions, ConnectionError};
+pub use connection::{ClusterConnection, ConnectOptions, ConnectionError, ReportCursor};
 #[doc(inline)]
 pub use driver::config::Encryption;
 pub use run::client_thread::{Client, ClientStartError};

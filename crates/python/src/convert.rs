@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use connection::FeedError;
 use connection::Received;
 use connection::{ConnectOptions, ConnectionError};
+use connection::{FeedError, ReportError};
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict};
@@ -84,7 +84,8 @@ pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
         ConnectionError::QueryRefused { .. } => "QueryRefused",
         ConnectionError::QueryTimeout { .. } => "QueryTimeout",
         ConnectionError::Feed(FeedError::TooLate { .. }) => "TooLate",
-        ConnectionError::Feed(FeedError::OtherHistory { .. }) => "OtherHistory",
+        ConnectionError::Feed(FeedError::OtherHistory { .. })
+        | ConnectionError::Reports(ReportError::UnknownNumber { .. }) => "OtherHistory",
         ConnectionError::Feed(FeedError::InvalidPlace(_)) => "InvalidArgument",
         _ => "Error",
     };

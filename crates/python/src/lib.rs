@@ -8,17 +8,19 @@
 mod convert;
 mod feed;
 mod operations;
+mod pending;
 
 use std::pin::pin;
 use std::time::Duration;
 
 use connection::{ClusterConnection, ConnectionError};
-use connection::{PendingQuery, block_on};
+use connection::{LateAnswer, PendingQuery, block_on};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyDict;
 
 use convert::{to_duration, to_exception, to_object, to_options};
+use pending::{PendingAnswer, SharedAnswer};
 
 /// How often a waiting call checks for signals, such as Ctrl-C, so that Python can handle them.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -59,15 +61,26 @@ impl Connection {
         timeout: Option<f64>,
     ) -> PyResult<Vec<u8>> {
         let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
-        let mut is_accepted = false;
-        let answer = async {
-            let pending = cluster.start_request_async(&message).await?;
-            is_accepted = true;
-            pending.await
-        };
-        wait(py, answer, waited)?.ok_or_else(|| {
-            if is_accepted { self.answer_timeout(waited) } else { self.send_timeout(waited) }
+        let mut pending = None;
+        let answer = async { pending.insert(cluster.start_request_async(&message).await?).await };
+        let answer = wait(py, answer, waited)?;
+        answer.ok_or_else(|| match pending {
+            Some(it) => SharedAnswer::new(it).add_to(py, self.answer_timeout(waited)),
+            None => self.send_timeout(waited),
         })
+    }
+
+    /// Waits on for the answer to a request that has raised `AnswerTimeout`.
+    #[pyo3(signature = (pending, timeout = None))]
+    fn wait(
+        &self,
+        py: Python<'_>,
+        pending: &PendingAnswer,
+        timeout: Option<f64>,
+    ) -> PyResult<Vec<u8>> {
+        let (_, waited) = (self.cluster()?, self.timeout(timeout)?);
+        let answer = wait(py, pending.answer.clone(), waited)?;
+        answer.ok_or_else(|| pending.answer.clone().add_to(py, self.answer_timeout(waited)))
     }
 
     /// Reads the service's state. A query adds nothing to the log, so it is safe to repeat.
@@ -145,6 +158,12 @@ impl Connection {
         Ok(self.cluster()?.log_identity().map(|identity| identity.id.to_string()))
     }
 
+    /// The cursor after the last report that `receive` has returned, for `reports_after`.
+    #[getter]
+    fn report_cursor(&self) -> PyResult<String> {
+        Ok(self.cluster()?.report_cursor().to_string())
+    }
+
     /// Describes the session and the leader, or why no leader is connected.
     #[getter]
     fn status(&self) -> PyResult<String> {
@@ -186,7 +205,8 @@ impl Connection {
     }
 
     fn answer_timeout(&self, waited: Duration) -> PyErr {
-        to_exception(ConnectionError::AnswerTimeout { waited, status: self.cluster.status() })
+        let (status, pending) = (self.cluster.status(), LateAnswer::default());
+        to_exception(ConnectionError::AnswerTimeout { waited, status, pending })
     }
 }
 
@@ -228,6 +248,7 @@ fn wait<T: Send>(
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Connection>()?;
+    module.add_class::<PendingAnswer>()?;
     module.add_class::<operations::Operations>()?;
     module.add_class::<operations::Operation>()?;
     module.add_function(wrap_pyfunction!(feed::feed_query, module)?)?;

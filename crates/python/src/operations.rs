@@ -21,6 +21,7 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyDict;
 
 use crate::convert::{to_exception, to_object, to_options};
+use crate::pending::{self, SharedAnswer};
 use crate::{Connection, end_query};
 
 type Pending<T> = Pin<Box<dyn Future<Output = Result<T, ConnectionError>> + Send>>;
@@ -94,6 +95,16 @@ impl Operations {
         Ok(self.begin(Step::Submit(Box::pin(future)), connection.timeout(timeout)?))
     }
 
+    fn wait(
+        &self,
+        connection: &Connection,
+        pending: &pending::PendingAnswer,
+        timeout: Option<f64>,
+    ) -> PyResult<Operation> {
+        connection.cluster()?;
+        Ok(self.begin(Step::Answer(pending.answer.clone()), connection.timeout(timeout)?))
+    }
+
     fn query(
         &self,
         connection: &Connection,
@@ -119,12 +130,15 @@ impl Operations {
     fn receive(&self, connection: &Connection, timeout: Option<f64>) -> PyResult<Operation> {
         let cluster = connection.cluster()?.clone();
         let timeout = connection.timeout(timeout.or(Some(f64::INFINITY)))?;
+        cluster.acknowledge_returned();
         let future = async move { cluster.receive_async().await };
         Ok(self.begin(Step::Receive(Box::pin(future)), timeout))
     }
 
     fn flush(&self, connection: &Connection, timeout: Option<f64>) -> PyResult<Operation> {
         let cluster = connection.cluster()?.clone();
+        // Only `close` flushes.
+        cluster.acknowledge_returned();
         let future = async move { cluster.flush_async().await };
         Ok(self.begin(Step::Flush(Box::pin(future)), connection.timeout(timeout)?))
     }
@@ -142,7 +156,7 @@ enum Step {
     Connect(Pending<ClusterConnection>),
     /// A request waits for room in the window.
     Submit(Pending<PendingAnswer>),
-    Answer(PendingAnswer),
+    Answer(SharedAnswer),
     Query(PendingQuery),
     Send(Pending<u64>),
     Receive(Pending<Received>),
@@ -194,7 +208,8 @@ impl Operation {
                 end_query(&mut pending, waited).map_err(to_exception)?.into_py_any(py)
             }
             (Step::Submit(_) | Step::Send(_), Some(it)) => Err(it.send_timeout(waited)),
-            (Step::Answer(_) | Step::Flush(_), Some(it)) => Err(it.answer_timeout(waited)),
+            (Step::Answer(answer), Some(it)) => Err(answer.add_to(py, it.answer_timeout(waited))),
+            (Step::Flush(_), Some(it)) => Err(it.answer_timeout(waited)),
             _ => Err(to_exception(ConnectionError::Closed)),
         }
     }
@@ -240,7 +255,7 @@ fn advance(
     Poll::Ready(match step {
         Step::Connect(it) => Connection { cluster: ready!(poll(it, context))? }.into_py_any(py),
         Step::Submit(it) => {
-            *step = Step::Answer(ready!(poll(it, context))?);
+            *step = Step::Answer(SharedAnswer::new(ready!(poll(it, context))?));
             return advance(step, py, context);
         }
         Step::Answer(it) => ready!(poll(it, context))?.into_py_any(py),
@@ -252,6 +267,6 @@ fn advance(
     })
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

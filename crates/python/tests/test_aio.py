@@ -55,6 +55,12 @@ class ConnectionTest(unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(coracle.Closed):
             await asyncio.wait_for(patient, 10)
 
+    async def test_a_request_that_has_timed_out_can_be_waited_for(self) -> None:
+        with self.assertRaises(coracle.AnswerTimeout) as timeout:
+            await self.cluster.request(b"late", timeout=0)
+        self.assertEqual(await self.cluster.wait(timeout.exception.pending), b"late")
+        self.assertEqual(self.cluster.report_cursor, "0")
+
     async def test_errors_are_those_of_the_blocking_calls(self) -> None:
         with self.assertRaises(coracle.MessageTooLong):
             await self.cluster.request(bytes(self.cluster.longest_message + 1))

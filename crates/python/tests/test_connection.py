@@ -5,6 +5,7 @@
 
 import multiprocessing
 import os
+import pickle
 import signal
 import socket
 import subprocess
@@ -51,6 +52,14 @@ class ConnectionTest(unittest.TestCase):
         self.addCleanup(member.close)
         member.bind(("127.0.0.1", 0))
         return "127.0.0.1:%d" % member.getsockname()[1]
+
+    def test_a_request_that_has_timed_out_can_be_waited_for(self) -> None:
+        with coracle.connect(MEMBERS) as cluster:
+            with self.assertRaises(coracle.AnswerTimeout) as timeout:
+                for _ in range(100):
+                    cluster.request(b"late", timeout=0)
+            self.assertEqual(cluster.wait(timeout.exception.pending), b"late")
+            self.assertIsNone(pickle.loads(pickle.dumps(timeout.exception)).pending)
 
     def test_ctrl_c_interrupts_receive_and_the_connection_continues(self) -> None:
         with coracle.connect(MEMBERS) as cluster:

@@ -154,6 +154,11 @@ impl Outbox {
             send_refusal(cluster, session, recipient, DeliveryState::Refused);
             return true;
         };
+        if acknowledgement.is_question() {
+            let _ =
+                cluster.send(session, &queue.check(recipient, acknowledgement.processed).encode());
+            return true;
+        }
         if acknowledgement.received > queue.last() {
             send_refusal(cluster, session, recipient, DeliveryState::UnknownNumber);
             return true;
@@ -204,6 +209,13 @@ impl Outbox {
     #[must_use]
     pub fn kept(&self, recipient: i64) -> usize {
         self.queues.get(&recipient).map_or(0, Queue::len)
+    }
+
+    /// All kept reports, each with its recipient and its number.
+    pub fn kept_reports(&self) -> impl Iterator<Item = (i64, i64, &[u8])> {
+        self.queues.iter().flat_map(|(&recipient, queue)| {
+            queue.reports_after(0).map(move |(number, report)| (recipient, number, report))
+        })
     }
 
     /// A hash of the state. Its cost grows with the number of recipients, not of reports.

@@ -30,6 +30,11 @@ pub enum ClientError {
     Decode(String),
     #[error("the service has discarded {count} reports, up to number {last}")]
     ReportsLost { count: u64, last: u64 },
+    #[error(
+        "report {number} is of another type: {cause}; the service keeps it and all later ones \
+         until a client decodes it, or calls acknowledge({number})"
+    )]
+    UndecodableReport { number: u64, bytes: Vec<u8>, cause: String },
 }
 
 /// A client of the service `S`. Clones share one [`ClusterConnection`], whose rules hold here too:
@@ -62,13 +67,13 @@ impl<S: Service> Client<S> {
         Self { codec, ..self }
     }
 
-    /// For `close`, `acknowledge` and `status`.
+    /// For `close`, `acknowledge`, `report_cursor` and `status`.
     #[must_use]
     pub const fn connection(&self) -> &ClusterConnection {
         &self.connection
     }
 
-    /// Executes a command. After a timeout it may still be executed.
+    /// Executes a command. After a timeout it may still be executed: see [`Client::take_pending`].
     pub fn execute(&self, command: &S::Command) -> Result<S::Answer> {
         decode(&self.connection.request(&self.encode(None, command)?)?)
     }
@@ -113,6 +118,20 @@ impl<S: Service> Client<S> {
     pub fn start_once(&self, key: impl AsRef<[u8]>, command: &S::Command) -> Result<Pending<S>> {
         let request = self.encode(Some(key.as_ref()), command)?;
         Ok(Pending(self.connection.start_request(&request)?, PhantomData))
+    }
+
+    /// Like [`Self::start`]. Give `&mut pending` to a timeout, so that you can wait on after it.
+    pub async fn start_async(&self, command: &S::Command) -> Result<Pending<S>> {
+        let request = self.encode(None, command)?;
+        Ok(Pending(self.connection.start_request_async(&request).await?, PhantomData))
+    }
+
+    /// After a timeout of [`Self::execute`] or [`Self::execute_once`]: the future answer of the
+    /// same execution. See [`ConnectionError::take_pending`].
+    #[must_use]
+    pub fn take_pending(&self, error: &ClientError) -> Option<Pending<S>> {
+        let ClientError::Connection(error) = error else { return None };
+        Some(Pending(error.take_pending()?, PhantomData))
     }
 
     /// Reads the state, linearizably and without the log.
@@ -171,7 +190,8 @@ fn advance<T: Data>(answer: &[u8], place: &mut FeedPlace) -> Result<Vec<FeedEven
 
 impl<S: Reports> Client<S> {
     /// The next report of the connection's [recipient](ConnectOptions::recipient), with its number.
-    /// Acknowledges the earlier ones, unless [`ConnectOptions::auto_acknowledge`] is false.
+    /// Acknowledges as [`ClusterConnection::receive`] does, but never a report that it could not
+    /// decode: after [`ClientError::UndecodableReport`], each call fails until `acknowledge`.
     pub fn next_report(&self, timeout: Duration) -> Result<Option<(u64, S::Report)>> {
         block_on(pin!(self.next_report_async()), timeout).transpose()
     }
@@ -180,7 +200,13 @@ impl<S: Reports> Client<S> {
     pub async fn next_report_async(&self) -> Result<(u64, S::Report)> {
         loop {
             return match self.connection.receive_async().await? {
-                Received::Report { number, payload } => Ok((number, decode(&payload)?)),
+                Received::Report { number, payload } => match typed::decode(&payload) {
+                    Ok(report) => Ok((number, report)),
+                    Err(cause) => {
+                        self.connection.hold_report(number);
+                        Err(ClientError::UndecodableReport { number, bytes: payload, cause })
+                    }
+                },
                 Received::ReportsLost { count, last } => {
                     Err(ClientError::ReportsLost { count, last })
                 }
@@ -231,6 +257,11 @@ impl<S: Service> Pending<S> {
     /// See [`PendingAnswer::wait`].
     pub fn wait(&mut self) -> Result<S::Answer> {
         decode(&self.0.wait()?)
+    }
+
+    /// See [`PendingAnswer::wait_for`].
+    pub fn wait_for(&mut self, timeout: Duration) -> Result<S::Answer> {
+        decode(&self.0.wait_for(timeout)?)
     }
 }
 

@@ -10,4 +10,5 @@ mod releases;
 mod service_endings;
 mod state_hash;
 mod transport;
+mod typed_client;
 mod typed_snapshots;

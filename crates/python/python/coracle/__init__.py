@@ -28,7 +28,7 @@ from ._errors import (
 )
 from ._feed import AsyncFeed, Feed, FeedEvent
 from ._follow import Update, follow
-from ._native import Connection, connect
+from ._native import Connection, PendingAnswer, connect
 from ._received import (
     Answer,
     Dropped,
@@ -64,6 +64,7 @@ __all__ = [
     "NewLeader",
     "NewSession",
     "OtherHistory",
+    "PendingAnswer",
     "QueriesUnsupported",
     "QueryRefused",
     "QueryTimeout",

@@ -1,5 +1,12 @@
 """The exceptions of the package. The native module looks them up by name."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ._native import PendingAnswer
+
 
 class Error(Exception):
     """The base of all exceptions. Raised itself if the connection cannot continue."""
@@ -36,6 +43,13 @@ class SendTimeout(Error, TimeoutError):
 class AnswerTimeout(Error, TimeoutError):
     """The connection keeps sending the message. A new request would be executed too."""
 
+    pending: PendingAnswer | None = None
+    """After `request` or `wait`: pass it to `wait`, for the answer of the same execution."""
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Leaves `pending` out, so that a worker process can pass the exception on."""
+        return type(self), self.args
+
 
 class Forgotten(Error):
     """The service has forgotten the client: the message may or may not have been executed."""
@@ -66,4 +80,4 @@ class TooLate(Error):
 
 
 class OtherHistory(Error):
-    """The feed never had the event of this place: the cluster was restored, or is another one."""
+    """This history never had that event or report: the cluster was restored, or is another one."""

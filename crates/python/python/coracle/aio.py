@@ -50,6 +50,11 @@ class Connection:
         operation = self._begin.request(self._native, message, timeout)
         return await self._waiter.run(operation, self._native)
 
+    async def wait(self, pending: _native.PendingAnswer, timeout: float | None = None) -> bytes:
+        """Waits on after `AnswerTimeout`. If cancelled, it can be called again."""
+        operation = self._begin.wait(self._native, pending, timeout)
+        return await self._waiter.run(operation, self._native, only_in_task=True)
+
     async def query(self, query: bytes | bytearray, timeout: float | None = None) -> bytes:
         """Reads the service's state. A query adds nothing to the log, so it is safe to repeat."""
         return await self._waiter.run(self._begin.query(self._native, query, timeout), self._native)
@@ -93,6 +98,11 @@ class Connection:
     def log_id(self) -> str | None:
         """See `coracle.Connection.log_id`."""
         return self._native.log_id
+
+    @property
+    def report_cursor(self) -> str:
+        """See `coracle.Connection.report_cursor`."""
+        return self._native.report_cursor
 
     @property
     def status(self) -> str:

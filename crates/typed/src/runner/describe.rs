@@ -3,7 +3,7 @@
 use cluster_service::Payload;
 use wire::cluster::private_events::PrivateEvent;
 use wire::numbered::envelope::Envelope;
-use wire::numbered::reports::{Acknowledgement, ReportHeader, ReportStatus};
+use wire::numbered::reports::{Acknowledgement, ReportCheck, ReportHeader, ReportStatus};
 
 use super::Runner;
 use super::rules::Rules;
@@ -40,8 +40,9 @@ impl Runner {
     }
 
     fn request_text(&self, bytes: &[u8]) -> String {
-        if let Some(Acknowledgement { recipient, processed, .. }) = Acknowledgement::decode(bytes) {
-            return format!("that recipient {recipient} has report {processed}");
+        if let Some(it) = Acknowledgement::decode(bytes) {
+            let word = if it.is_question() { "whether" } else { "that" };
+            return format!("{word} recipient {} has report {}", it.recipient, it.processed);
         }
         let envelope @ Envelope { payload: command, .. } = Envelope::open(bytes);
         let text = self.in_any_version(|it| it.command_text(command).ok()).unwrap_or_else(|| {
@@ -71,7 +72,8 @@ fn event_text(bytes: &[u8]) -> Option<String> {
 
 fn report_text(bytes: &[u8]) -> Option<String> {
     let Some((header, report)) = ReportHeader::decode(bytes) else {
-        return ReportStatus::decode(bytes).map(|status| format!("{status:?}"));
+        let check = ReportCheck::decode(bytes).map(|check| format!("{check:?}"));
+        return check.or_else(|| ReportStatus::decode(bytes).map(|status| format!("{status:?}")));
     };
     Some(format!("report {}: {}", header.number, decode::<serde_json::Value>(report).ok()?))
 }

@@ -7,9 +7,13 @@
 //! report          | mark | recipient | number       | payload ...
 //! status          | mark | recipient | acknowledged | first        | state    |
 //! acknowledgement | mark | kind      | recipient    | processed    | received |
+//! check           | mark | recipient | number       | sent         | checksum |
 //! ```
 //!
 //! All values are little-endian, and `mark` is a checksum over the other header fields.
+//!
+//! After a restore, a number may name another report than the client has had. So before a client
+//! acknowledges anything to a leader, it asks for a [`ReportCheck`].
 //!
 //! Clients of the first protocol version send requests without a mark (see the parent module). Such
 //! a request has a positive message number at offset 8. An acknowledgement has `kind` at that
@@ -21,6 +25,7 @@ use super::{encode_with_mark, split_marked};
 const REPORT_SEED: u64 = 0x6b1e_d94a_07c3_85f2;
 const STATUS_SEED: u64 = 0x3fa8_51d6_e27b_0c49;
 const ACKNOWLEDGEMENT_SEED: u64 = 0xc45d_7e90_b836_1fa3;
+const CHECK_SEED: u64 = 0x91d2_4c6f_5ab0_e837;
 
 /// Values of `kind`.
 const CONTINUE: i64 = -1;
@@ -76,6 +81,40 @@ pub struct Acknowledgement {
     pub wants_resend: bool,
 }
 
+/// What this history knows of a report: the answer to [`Acknowledgement::asking_about`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct ReportCheck {
+    pub recipient: i64,
+    pub number: i64,
+    /// No client has been sent a report with a higher number.
+    pub sent: i64,
+    /// The [`checksum`] of report `number`; `None`, as -1, if that is not kept.
+    pub checksum: Option<u32>,
+}
+
+/// The CRC-32 of a report's payload.
+#[must_use]
+pub fn checksum(payload: &[u8]) -> u32 {
+    crc32fast::hash(payload)
+}
+
+impl ReportCheck {
+    /// The message as bytes.
+    #[must_use]
+    pub fn encode(&self) -> [u8; 40] {
+        let checksum = self.checksum.map_or(-1, i64::from);
+        encode_with_mark(CHECK_SEED, [self.recipient, self.number, self.sent, checksum])
+    }
+
+    /// Decodes the message; `None` if it is a different message.
+    #[must_use]
+    pub fn decode(message: &[u8]) -> Option<Self> {
+        let ([recipient, number, sent, checksum], _) = split_marked(CHECK_SEED, message)?;
+        Some(Self { recipient, number, sent, checksum: checksum.try_into().ok() })
+    }
+}
+
 impl ReportHeader {
     /// Length in bytes.
     pub const LENGTH: usize = 24;
@@ -122,6 +161,20 @@ impl ReportStatus {
 }
 
 impl Acknowledgement {
+    /// Asks for a [`ReportCheck`], and acknowledges nothing. No service has sent the report that
+    /// `received` names here. So one without checks answers [`DeliveryState::UnknownNumber`], and
+    /// comes to the same state.
+    #[must_use]
+    pub const fn asking_about(recipient: i64, number: i64) -> Self {
+        Self { recipient, processed: number, received: i64::MAX, wants_resend: false }
+    }
+
+    /// Whether this only [asks about](Self::asking_about) the report `processed`.
+    #[must_use]
+    pub const fn is_question(&self) -> bool {
+        self.received == i64::MAX
+    }
+
     /// The message as bytes.
     #[must_use]
     pub fn encode(&self) -> [u8; 40] {
@@ -159,6 +212,11 @@ mod tests {
         let status = ReportStatus { recipient: 7, acknowledged: 2, first: 5, state };
         assert_eq!(ReportStatus::decode(&status.encode()), Some(status));
         assert_eq!(Acknowledgement::decode(&ACK.encode()), Some(ACK));
+        for checksum in [None, Some(u32::MAX)] {
+            let check = ReportCheck { recipient: 7, number: 2, sent: 3, checksum };
+            assert_eq!(ReportCheck::decode(&check.encode()), Some(check));
+            assert_eq!(ReportCheck::decode(&check.encode()[..39]), None);
+        }
         assert_eq!(ReportHeader::decode(&report[..23]), None);
         assert_eq!(ReportStatus::decode(&status.encode()[..39]), None);
         assert_eq!(Acknowledgement::decode(&ACK.encode()[..39]), None);

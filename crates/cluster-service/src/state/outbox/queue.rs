@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 
+use wire::numbered::reports::{ReportCheck, checksum};
+
 use crate::cluster::Cluster;
 use crate::service::ClusterSessionId;
 use crate::state::hash::StateHasher;
@@ -132,6 +134,14 @@ impl Queue {
     /// The kept reports after this number, with their numbers.
     pub(super) fn reports_after(&self, number: i64) -> impl Iterator<Item = (i64, &[u8])> {
         (self.count_up_to(number)..self.len()).map(|index| self.report(index))
+    }
+
+    /// `sent` is lowered only for a resend, which at once sends the whole window again. So it also
+    /// covers what earlier sessions were sent.
+    pub(super) fn check(&self, recipient: i64, number: i64) -> ReportCheck {
+        let report = self.reports_after(number - 1).next().filter(|it| it.0 == number);
+        let sent = self.first - 1 + self.sent as i64;
+        ReportCheck { recipient, number, sent, checksum: report.map(|it| checksum(it.1)) }
     }
 
     /// The state without the reports, for snapshots and hashes.

@@ -1,6 +1,6 @@
 //! Tests of [`Outbox`] together with the client's [`ReportReceiver`].
 
-use cluster_client::reports::{ReportError, ReportEvent, ReportReceiver};
+use cluster_client::reports::{ReportCursor, ReportError, ReportEvent, ReportReceiver};
 use runtime::Nanos;
 
 use super::*;
@@ -125,6 +125,58 @@ fn a_new_client_resumes_after_the_last_acknowledged_report_or_the_number_it_requ
         fixture.exchange_all_messages(&mut client);
         assert_eq!(client.events, expected);
     }
+}
+
+/// A history whose reports from number 2 on are new, and a client that has had the old 2 and 3.
+fn restored() -> (Fixture, Client) {
+    let (mut fixture, mut client) = (Fixture::new(OutboxLimits::default()), Client::new(1, 0));
+    fixture.send("a").unwrap();
+    let backup = fixture.outbox.clone();
+    ["b", "c"].into_iter().for_each(|it| assert!(fixture.send(it).is_ok()));
+    fixture.exchange_all_messages(&mut client);
+    fixture.outbox = backup;
+    ["x", "y", "z"].into_iter().for_each(|it| assert!(fixture.send(it).is_ok()));
+    client.session.0 = 3;
+    client.receiver.on_new_leader();
+    (fixture, client)
+}
+
+fn is_refused_without_a_trace(fixture: &mut Fixture, mut client: Client) -> bool {
+    let hash = fixture.outbox.state_hash();
+    fixture.exchange_all_messages(&mut client);
+    client.failure == Some(ReportError::UnknownNumber { recipient: RECIPIENT, number: 3 })
+        && fixture.outbox.state_hash() == hash
+}
+
+#[test]
+fn a_restored_outbox_refuses_a_number_of_the_lost_history_and_deletes_nothing() {
+    let (mut fixture, running) = restored();
+    assert!(is_refused_without_a_trace(&mut fixture, running));
+    assert!(is_refused_without_a_trace(&mut fixture, Client::new(3, 3)));
+    let mut client = Client::new(3, 0);
+    fixture.exchange_all_messages(&mut client);
+    assert_eq!(client.events, ["a", "x", "y", "z"]);
+}
+
+#[test]
+fn a_cursor_of_the_lost_history_is_refused_also_after_its_number_was_sent_again() {
+    let (mut fixture, running) = restored();
+    let look =
+        Acknowledgement { recipient: RECIPIENT, processed: 0, received: 0, wants_resend: true };
+    fixture.outbox.on_message(
+        &mut fixture.handle.cluster_at(0),
+        ClusterSessionId(2),
+        &look.encode(),
+    );
+    let after = |payload| {
+        let receiver = ReportReceiver::at(RECIPIENT, ReportCursor::after(3, payload));
+        Client { receiver, ..Client::new(3, 0) }
+    };
+    assert!(is_refused_without_a_trace(&mut fixture, running));
+    assert!(is_refused_without_a_trace(&mut fixture, after(b"c")));
+    let mut client = after(b"y");
+    fixture.exchange_all_messages(&mut client);
+    assert_eq!(client.events, ["z"]);
 }
 
 #[test]
