@@ -28,7 +28,7 @@ impl World {
 
 impl Node {
     /// This member after a start from a copy that has only its first `length` entries.
-    pub(crate) fn started_from_copy(&self, setup: &Setup, length: usize) -> Self {
+    pub(crate) fn copy_of(&self, setup: &Setup, length: usize) -> Self {
         let Disk { log, terms, candidate_term, .. } = &self.disk;
         let kept = &log[..length];
         let copy = Disk {

@@ -98,9 +98,7 @@ impl<'a> Run<'a> {
                     Disk { candidate_term: -1, lists: self.node.disk.lists, ..Disk::default() };
                 self.restart(self.node.is_alone, Disk { replacements, memberships, ..empty });
             }
-            Event::OlderCopy(length) => {
-                self.node = self.node.started_from_copy(self.setup, *length)
-            }
+            Event::OlderCopy(length) => self.node = self.node.copy_of(self.setup, *length),
             Event::LoseDisk => self.node = Node::with_empty_disk(self.setup, self.node.id),
             Event::Corrupt(from) if self.node.disk.intact_entry(*from).is_none() => return false,
             Event::Corrupt(from) => {

@@ -233,12 +233,7 @@ impl Context {
             verified,
             is_commit_awaited: _,
         } = leadership;
-        let ElectionHistory {
-            is_node_start: _,
-            is_extended_canvass,
-            last_forced_election,
-            failed_copies: _,
-        } = history;
+        let ElectionHistory { is_extended_canvass, last_forced_election, .. } = history;
         // Commit positions below the base of the leader's term have no effect (rule F4 in
         // docs/internals/election.md). They are kept only if a test switches off rules, and for
         // fine steps of the model check.

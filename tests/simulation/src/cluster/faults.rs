@@ -81,8 +81,7 @@ impl SimulationRun {
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),
-            FaultKind::OlderCopy => return self.start_from_older_copy(member, rng),
-            _ if FaultKind::THREATS.contains(&kind) => self.threaten(event, member, rng),
+            _ if FaultKind::THREATS.contains(&kind) => return self.threaten(event, member, rng),
             FaultKind::SlowQuery => self.order_slow_query(rng),
             FaultKind::Activate => self.activate(),
             FaultKind::FragileRow => self.add_fragile_row(event.number, member, rng),
@@ -93,14 +92,16 @@ impl SimulationRun {
         Ok(())
     }
 
-    fn threaten(&mut self, event: FaultEvent, member: usize, rng: &mut Rng) {
+    fn threaten(&mut self, event: FaultEvent, member: usize, rng: &mut Rng) -> Result<(), Failure> {
         match event.kind {
             FaultKind::StepClock => self.step_clock(event.number, member, rng),
             FaultKind::LongOutage => self.begin_long_outage(rng),
             FaultKind::DisksInTurn => self.plan_new_disks(rng),
             FaultKind::ForeignFeed => self.mix_up_feeds(member, rng),
+            FaultKind::OlderCopy => return self.start_from_older_copy(member, rng),
             kind => self.damage_all(kind, rng),
         }
+        Ok(())
     }
 
     fn inject_power_cut(&mut self, member: usize, rng: &mut Rng) {

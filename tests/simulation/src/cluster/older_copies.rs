@@ -1,5 +1,5 @@
-//! Starts a member from an older copy of its directories, at a time when the cluster depends on what
-//! the copy lacks.
+//! Starts a member from an older copy of its directories, at a time when the cluster depends on
+//! what the copy lacks.
 
 use archive::config::SyncLevel;
 use runtime::Nanos;
@@ -16,9 +16,9 @@ const START_TIME_MAX: Nanos = Nanos::from_secs(3);
 const REPORT_TIME: Nanos = Nanos::from_millis(250);
 
 impl SimulationRun {
-    /// Lets the smallest quorum commit entries, and takes them from one of its members. The others of
-    /// that quorum run until that member has started, and are then often killed. The members that
-    /// lack the entries are a quorum too, and must not elect a leader.
+    /// Lets the smallest quorum commit entries, and takes them from one of its members. The others
+    /// of that quorum run until that member has started, and are then often killed. The members
+    /// that lack the entries are a quorum too, and must not elect a leader.
     ///
     /// No other fault begins meanwhile, because only a reachable member can tell what is missing.
     pub(super) fn start_from_older_copy(
