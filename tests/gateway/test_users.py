@@ -78,6 +78,8 @@ def test_each_wrong_token_is_refused_with_its_cause(lab: Lab, provider: Provider
         (token(sub=None), "claim sub"),
         (token(sub=""), "claim sub"),
         (token(sub="s" * 251), "claim sub"),
+        (token(typ="ID", azp="shop"), "ID token"),
+        (token(header={"typ": "logout+jwt"}, events={}), "no access token"),
         (token(header={"crit": ["exp"]}), "crit"),
         (token(key="foreign"), "does not have the token's key"),
         (token(key="foreign", header={"kid": "first"}), "signature"),
@@ -134,6 +136,26 @@ def test_the_shapes_of_common_providers_work(lab: Lab, provider: Provider) -> No
     for algorithm in ["ES256", "ES384", "PS256", "RS512", "EdDSA"]:
         assert status(url, token(key=algorithm)) == 200, algorithm
     assert status(url, token(key="encrypts")) == 401
+    provider.add_key("Ed25519", "EdDSA", alg="Ed25519")
+    text = f"{encoded({'alg': 'Ed25519', 'kid': 'Ed25519'})}.{token().split('.')[1]}"
+    signature = provider.keys["Ed25519"][0].sign(text.encode())
+    assert status(url, f"{text}.{encoded(signature)}") == 200
+    url = gateway(lab, base, "--jwt-id-tokens", name="identities")
+    assert [status(url, token(typ=it)) for it in ["ID", "Logout"]] == [200, 401]
+
+
+def test_a_key_needs_no_name_and_the_last_one_can_be_withdrawn(
+    lab: Lab, provider: Provider
+) -> None:
+    url = opened(lab, provider)
+    provider.add_key("second", "EdDSA")
+    text = f"{encoded({'alg': 'EdDSA'})}.{provider.token().split('.')[1]}"
+    unnamed = f"{text}.{encoded(provider.keys['second'][0].sign(text.encode()))}"
+    assert status(url, unnamed) == 200
+    provider.published = [{"kty": "EC", "crv": "P-521", "kid": "new"}]
+    # An unknown key makes the gateway read the keys again.
+    assert status(url, provider.token(header={"kid": "unknown"})) == 401
+    assert [status(url, it) for it in [unnamed, provider.token("bob")]] == [401, 401]
 
 
 def test_keys_rotate_and_a_provider_that_is_down_logs_nobody_out(

@@ -28,6 +28,8 @@ runtime::config! {
         jwt_audience: String = String::new(), "coracle.gateway.jwt.audience";
         /// The claim that names the audience.
         jwt_audience_claim: String = "aud".to_string(), "coracle.gateway.jwt.audience.claim";
+        /// Whether ID tokens pass as logins. Those of Google always do.
+        jwt_id_tokens: bool = false, "coracle.gateway.jwt.id.tokens";
         /// File or address with the provider's keys. If unset, the first issuer is asked for it.
         jwt_keys: String = String::new(), "coracle.gateway.jwt.keys";
         /// PEM file with the authorities of the provider's certificate, in place of the host's.

@@ -59,7 +59,9 @@ impl Source {
 
     /// A wrong file is an error at once. A provider may just be down.
     pub(super) fn read_at_start(&self) -> Result<Vec<Key>, String> {
-        if let Self::File(path) = self { read_file(path) } else { Ok(Vec::new()) }
+        let Self::File(path) = self else { return Ok(Vec::new()) };
+        let keys = Some(read_file(path)?).filter(|keys| !keys.is_empty());
+        keys.ok_or_else(|| format!("{}: it has {}", path.display(), keys::NO_KEYS))
     }
 
     pub(super) async fn read(&self) -> Result<Vec<Key>, String> {
@@ -86,7 +88,10 @@ fn parse(address: &str) -> Option<Uri> {
 
 fn read_file(path: &Path) -> Result<Vec<Key>, String> {
     let text = os::read_only::read(path, LENGTH_MAX as u64).map_err(|error| error.to_string());
-    text.and_then(|it| keys::parse(&it)).map_err(|cause| format!("{}: {cause}", path.display()))
+    // A file in PEM is empty once its last key is withdrawn.
+    let keys = text
+        .and_then(|it| if it.trim_ascii().is_empty() { Ok(Vec::new()) } else { keys::parse(&it) });
+    keys.map_err(|cause| format!("{}: {cause}", path.display()))
 }
 
 fn connector(authorities: Option<&Path>, is_needed: bool) -> Result<TlsConnector, String> {

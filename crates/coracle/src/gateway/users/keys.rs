@@ -1,7 +1,7 @@
 //! [`Key`]: a public key of an identity provider, from a JSON Web Key Set or from PEM.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
+use jsonwebtoken::{Algorithm, DecodingKey};
 use ring::digest::{SHA256, digest};
 use serde_json::Value;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -11,13 +11,13 @@ use x509_cert::der::oid::db::{rfc5912, rfc8410};
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::items;
+use super::token::algorithm_of;
 
-/// A token without the name of its key is tried with each.
-const KEYS_MAX: usize = 100;
+pub(super) const NO_KEYS: &str = "0 keys for signatures, of RSA, P-256, P-384 or Ed25519";
 
 pub(super) struct Key {
     /// Its `kid`.
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// `None` allows each algorithm of its kind. Entra ID names none.
     algorithm: Option<Algorithm>,
     pub(super) material: DecodingKey,
@@ -31,8 +31,9 @@ impl Key {
         Some(Self { name: None, algorithm: None, material, digest })
     }
 
-    pub(super) fn is_named_by(&self, header: &Header) -> bool {
-        self.name.is_none() || header.kid.is_none() || self.name == header.kid
+    /// Whether a token with this `kid` can mean this key.
+    pub(super) fn may_be(&self, name: Option<&str>) -> bool {
+        self.name.is_none() || name.is_none() || self.name.as_deref() == name
     }
 
     /// The token must not choose how its signature is checked.
@@ -50,19 +51,20 @@ pub(super) fn names(keys: &[Key]) -> String {
 }
 
 /// Leaves out the keys that are of another kind or for another use, as providers publish them too.
+/// So a set may be empty, which withdraws all keys. An error is a text that is no set at all.
 pub(super) fn parse(text: &[u8]) -> Result<Vec<Key>, String> {
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-    let keys: Vec<_> = match serde_json::from_slice::<Value>(text) {
-        Ok(json) => items(json.get("keys").unwrap_or(&json)).iter().filter_map(from_json).collect(),
-        Err(_) => from_pem(text),
+    let keys = match serde_json::from_slice::<Value>(text) {
+        Ok(json) if json["keys"].is_array() || json.is_array() || json["kty"].is_string() => {
+            Some(items(json.get("keys").unwrap_or(&json)).iter().filter_map(from_json).collect())
+        }
+        _ => from_pem(text),
     };
-    match keys.len() {
-        1..=KEYS_MAX => Ok(keys),
-        count => Err(format!(
-            "it has {count} keys for signatures, of RSA, P-256, P-384 or Ed25519: expected 1 to \
-             {KEYS_MAX}, as a JSON Web Key Set, or as public keys or certificates in PEM"
-        )),
-    }
+    keys.ok_or_else(|| {
+        format!(
+            "it has {NO_KEYS}: expected a JSON Web Key Set, or public keys or certificates in PEM"
+        )
+    })
 }
 
 fn from_json(key: &Value) -> Option<Key> {
@@ -85,10 +87,10 @@ fn from_json(key: &Value) -> Option<Key> {
         ("OKP", Some("Ed25519")) => Key::new(DecodingKey::from_ed_der(&bytes("x")?), &bytes("x")?)?,
         _ => return None,
     };
-    let algorithm = key["alg"].as_str().map(str::parse::<Algorithm>).transpose().ok()?;
-    algorithm
-        .is_none_or(|it| it.family() != AlgorithmFamily::Hmac && new.allows(it))
-        .then_some(())?;
+    let algorithm = match key["alg"].as_str() {
+        Some(name) => Some(algorithm_of(name).filter(|it| new.allows(*it))?),
+        None => None,
+    };
     let name = key["kid"].as_str().map(str::to_string);
     Some(Key { name, algorithm: algorithm.or(new.algorithm), ..new })
 }
@@ -102,12 +104,13 @@ fn of_point(point: &[u8]) -> Option<Key> {
     Some(Key { algorithm: Some(algorithm), ..Key::new(DecodingKey::from_ec_der(point), point)? })
 }
 
-fn from_pem(text: &[u8]) -> Vec<Key> {
+fn from_pem(text: &[u8]) -> Option<Vec<Key>> {
     let bare = SubjectPublicKeyInfoDer::pem_slice_iter(text).map_while(Result::ok);
     let bare = bare.filter_map(|it| SubjectPublicKeyInfoOwned::from_der(&it).ok());
     let certified = CertificateDer::pem_slice_iter(text).map_while(Result::ok);
     let certified = certified.filter_map(|it| x509_cert::Certificate::from_der(&it).ok());
-    let all = bare.chain(certified.map(|it| it.tbs_certificate.subject_public_key_info));
+    let certified = certified.map(|it| it.tbs_certificate.subject_public_key_info);
+    let all: Vec<_> = bare.chain(certified).collect();
     let key_of = |info: SubjectPublicKeyInfoOwned| {
         let bytes = info.subject_public_key.as_bytes()?;
         match info.algorithm.oid {
@@ -117,7 +120,7 @@ fn from_pem(text: &[u8]) -> Vec<Key> {
             _ => None,
         }
     };
-    all.filter_map(key_of).collect()
+    (!all.is_empty()).then(|| all.into_iter().filter_map(key_of).collect())
 }
 
 #[cfg(test)]
@@ -150,5 +153,12 @@ mod tests {
         let algorithms = [Algorithm::PS256, Algorithm::RS256, Algorithm::ES256, Algorithm::HS256];
         assert_eq!(algorithms.map(allowed), [2, 1, 0, 0]);
         assert!(["", "{}", "<html>"].iter().all(|text| parse(text.as_bytes()).is_err()));
+    }
+
+    #[test]
+    fn a_set_without_usable_keys_is_no_error() {
+        for text in [r#"{"keys": []}"#, r#"{"keys": [{"kty": "EC", "crv": "P-521"}]}"#] {
+            assert!(parse(text.as_bytes()).unwrap().is_empty());
+        }
     }
 }

@@ -3,43 +3,40 @@
 mod fetch;
 mod keys;
 mod signatures;
+mod token;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{AlgorithmFamily, Header, Validation};
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::access::{Caller, Proof};
 use super::problem::Problem;
 use super::{GatewayOptions, Shared, duration, list, lock, report};
 use fetch::{FETCH_TIMEOUT, Source};
 use keys::Key;
+use token::Token;
 
 /// Begins the principal of each user. The name of a key cannot have a colon.
 pub(super) const PREFIX: &str = "user:";
-const SUBJECT_BYTES_MAX: usize = 255 - PREFIX.len();
 /// Anyone can send a token with an unknown key, so the provider is asked at most this often.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// The provider's clock may be this much ahead. The end of a token has no such allowance.
-const CLOCK_ALLOWANCE_S: u64 = 60;
 /// A signature takes longer than the rest of a call, so this many valid tokens are remembered.
 const KNOWN_MAX: usize = 1 << 16;
 
 pub(super) struct Users {
     source: Source,
     state: watch::Sender<State>,
-    /// Notified when a token names an unknown key.
+    /// Notified when no known key has signed a token.
     is_key_wanted: Notify,
     /// By the hash of the token.
     known: Mutex<BTreeMap<Vec<u8>, Caller>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct State {
     /// They stay in force while the provider is down.
     keys: Arc<[Key]>,
@@ -82,27 +79,34 @@ impl Users {
         }
     }
 
-    /// The keys that may have signed a token. Waits for new ones if the token names another.
-    async fn keys_for(&self, header: &Header) -> Result<Arc<[Key]>, Problem> {
+    /// The digest of the key that has signed a token. Waits for new keys if no known one has,
+    /// because a token need not name its key, and a new key may have the name of an old one.
+    async fn signer_of(&self, token: &Token<'_>) -> Result<[u8; 32], Problem> {
         let (arrived, mut state) = (Instant::now(), self.state.subscribe());
-        let has_key = |state: &State| state.keys.iter().any(|it| it.is_named_by(header));
-        if !has_key(&state.borrow()) {
-            self.is_key_wanted.notify_one();
-            let is_settled =
-                |it: &State| has_key(it) || it.attempt.as_ref().is_some_and(|it| it.0 >= arrived);
-            drop(timeout(FETCH_INTERVAL_MIN + FETCH_TIMEOUT, state.wait_for(is_settled)).await);
-        }
-        let state = state.borrow();
-        match &state.attempt {
-            _ if has_key(&state) => Ok(Arc::clone(&state.keys)),
-            Some((began, None)) if *began >= arrived => {
-                Err(Problem::new(401, "the identity provider does not have the token's key"))
+        let deadline = arrived + FETCH_INTERVAL_MIN + FETCH_TIMEOUT;
+        let mut is_late = false;
+        loop {
+            let State { keys, attempt } = state.borrow_and_update().clone();
+            if let Some(signer) = token.signer(&keys) {
+                return Ok(signer);
             }
-            // A page would take 401 for the end of its login.
-            _ => Err(Problem::new(
-                503,
-                "the token's key is unknown, and the provider does not answer",
-            )),
+            let is_read = attempt.filter(|it| it.0 >= arrived).map(|it| it.1.is_none());
+            if is_read.is_none() && !is_late {
+                self.is_key_wanted.notify_one();
+                is_late = !matches!(timeout_at(deadline, state.changed()).await, Ok(Ok(())));
+                continue;
+            }
+            let name = token.key_name();
+            let is_named = name.is_some() && keys.iter().any(|it| it.name.as_deref() == name);
+            let (status, cause) = match is_read {
+                _ if is_named => {
+                    (401, "the token's signature is not that of the identity provider")
+                }
+                Some(true) => (401, "the identity provider does not have the token's key"),
+                // A page would take 401 for the end of its login.
+                _ => (503, "the token's key is unknown, and the provider does not answer"),
+            };
+            return Err(Problem::new(status, cause));
         }
     }
 }
@@ -121,6 +125,7 @@ pub(super) async fn refresh(shared: Arc<Shared>) {
             _ => FETCH_INTERVAL_MIN,
         };
         let text = match &result {
+            Ok(keys) if keys.is_empty() => format!("the identity provider has {}", keys::NO_KEYS),
             Ok(keys) => format!("the identity provider has the keys {}", keys::names(keys)),
             Err(cause) => format!("{cause}; keeping {} keys for JWTs", users.key_count()),
         };
@@ -149,24 +154,14 @@ impl Shared {
         if let Some(caller) = known.filter(|it| self.check_proof(it).is_ok()) {
             return Ok(caller);
         }
-        let header = jsonwebtoken::decode_header(token).ok();
-        let header =
-            header.filter(|it| it.alg.family() != AlgorithmFamily::Hmac).ok_or_else(|| {
-                refuse(
-                    "the token is not known, and is no JWT with a signature of RSA, ECDSA or EdDSA",
-                )
-            })?;
-        if header.crit.is_some() {
-            return Err(refuse("the token has the header crit, and no extension is supported"));
-        }
-        let keys = users.keys_for(&header).await?;
-        let (claims, key) = verify(token, &header, &keys).map_err(|cause| refuse(&cause))?;
+        let token = Token::parse(token).map_err(refuse)?;
+        let key = users.signer_of(&token).await?;
+        let expiry_ms = token.expiry_ms(os::clock::now().epoch_millis()).map_err(refuse)?;
         // The provider has signed this token, so the options are probably wrong.
         let on_mismatch = |cause: &String| self.report_refusal(&format!("refused a JWT: {cause}"));
-        let name = user_in(&claims, &self.options).inspect_err(on_mismatch);
+        let name = token.user(&self.options).inspect_err(on_mismatch);
         let name = name.map_err(|cause| refuse(&cause))?.into();
-        let expiry_ms = claims["exp"].as_f64().map_or(0, |seconds| (seconds * 1e3) as i64);
-        let caller = Caller { name, proof: Proof::Jwt { expiry_ms, key: key.digest } };
+        let caller = Caller { name, proof: Proof::Jwt { expiry_ms, key } };
         self.check_proof(&caller).map_err(refuse)?;
         let mut known = lock(&users.known);
         if known.len() >= KNOWN_MAX {
@@ -179,45 +174,7 @@ impl Shared {
     }
 }
 
-/// The claims of a token, and the key that has signed them.
-fn verify<'a>(token: &[u8], header: &Header, keys: &'a [Key]) -> Result<(Value, &'a Key), String> {
-    let mut rules = Validation::new(header.alg);
-    rules.set_required_spec_claims(&["exp", "iss", "sub"]);
-    (rules.validate_nbf, rules.validate_aud, rules.leeway) = (true, false, CLOCK_ALLOWANCE_S);
-    for key in keys.iter().filter(|it| it.is_named_by(header) && it.allows(header.alg)) {
-        return match jsonwebtoken::decode(token, &key.material, &rules).map_err(|it| it.into_kind())
-        {
-            Ok(token) => Ok((token.claims, key)),
-            Err(ErrorKind::InvalidSignature) => continue,
-            Err(ErrorKind::ExpiredSignature) => Err("the token has expired".to_string()),
-            Err(ErrorKind::ImmatureSignature) => Err("the token is not valid yet".to_string()),
-            Err(ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name)) => {
-                Err(format!("the token has no valid claim {name}"))
-            }
-            Err(_) => Err("the token is no valid JWT".to_string()),
-        };
-    }
-    Err("the token's signature is not that of the identity provider".to_string())
-}
-
 /// The items of an array, or any other value alone.
 fn items(value: &Value) -> &[Value] {
     if let Value::Array(all) = value { all } else { std::slice::from_ref(value) }
-}
-
-/// The principal, if the token is meant for this gateway.
-fn user_in(claims: &Value, options: &GatewayOptions) -> Result<String, String> {
-    let check = |claim: &str, value: &[Value], (option, listed): (&str, &str)| {
-        let text = claims[claim].to_string();
-        match value.iter().any(|value| list(listed).any(|it| value == it)) {
-            true => Ok(()),
-            false => Err(format!("its claim {claim} is {text:.200}, and {option} is {listed:?}")),
-        }
-    };
-    let (issuer, audience) = (&claims["iss"], &claims[&options.jwt_audience_claim]);
-    check("iss", std::slice::from_ref(issuer), ("jwt.issuer", &options.jwt_issuer))?;
-    check(&options.jwt_audience_claim, items(audience), ("jwt.audience", &options.jwt_audience))?;
-    let subject = claims["sub"].as_str().filter(|it| (1..=SUBJECT_BYTES_MAX).contains(&it.len()));
-    let rule = || format!("its claim sub must have 1 to {SUBJECT_BYTES_MAX} bytes");
-    Ok(format!("{PREFIX}{}", subject.ok_or_else(rule)?))
 }
