@@ -85,11 +85,23 @@ enum Command {
     },
 }
 
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 struct Validity {
-    /// Time until the keys expire, with s, m, h, d or y.
-    #[arg(long, value_name = "TIME", default_value = "365d", value_parser = parse_seconds)]
-    valid_for: i64,
+    /// Time until the keys expire, with s, m, h, d or y [default: 10y for members, otherwise 1y].
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
+    valid_for: Option<i64>,
+}
+
+impl Validity {
+    /// Adds the expiries. Keys of members last longer, because the cluster stops without them.
+    fn of(&self, identities: Vec<Identity>) -> Vec<(Identity, i64)> {
+        let now_s = now_s();
+        let with_expiry = |identity: Identity| {
+            let years = if identity.role() == Role::Member { 10 } else { 1 };
+            (identity, now_s + self.valid_for.unwrap_or(years * 365 * DAY_S))
+        };
+        identities.into_iter().map(with_expiry).collect()
+    }
 }
 
 fn parse_seconds(text: &str) -> Result<i64, String> {
@@ -113,18 +125,17 @@ fn member_identities(count: u8) -> Result<Vec<Identity>, String> {
 pub(crate) fn create_all(path: &Path, members: u8) -> Result<(), Failure> {
     let mut identities = member_identities(members)?;
     identities.extend(["client:client".parse()?, "operator:operator".parse()?]);
-    KeyDirectory::create(path)?.issue(identities, now_s() + 365 * DAY_S).map(drop)
+    KeyDirectory::create(path)?.issue(Validity::default().of(identities)).map(drop)
 }
 
 /// Adds what `coracle keys helm` adds, for a project.
 pub(crate) fn add_for_helm(path: &Path) -> Result<(), Failure> {
     let identities = helm::identities(helm::MEMBERS_DEFAULT)?;
-    KeyDirectory::open(path)?.issue_for_helm(identities, now_s() + 365 * DAY_S).map(drop)
+    KeyDirectory::open(path)?.issue_for_helm(Validity::default().of(identities)).map(drop)
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let open = || KeyDirectory::open(&arguments.directory);
-    let expiry = |validity: &Validity| now_s() + validity.valid_for;
     let (written, advice) = match &arguments.command {
         Command::List { file: Some(path), json } => {
             return list(&[directory::read_key(path)?.key().clone()], *json);
@@ -132,19 +143,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::List { file: None, json } => return list(&newest(&open()?), *json),
         Command::Init { members, validity } => (
             KeyDirectory::create(&arguments.directory)?
-                .issue(member_identities(*members)?, expiry(validity))?,
+                .issue(validity.of(member_identities(*members)?))?,
             "Give each member its file as key_file. Keep the file `authority` away from them.",
         ),
         Command::Issue { name, role, validity } => (
-            open()?.issue(vec![Identity::new(*role, name)?], expiry(validity))?,
+            open()?.issue(validity.of(vec![Identity::new(*role, name)?]))?,
             "Give the file to its holder as key_file.",
         ),
         Command::Helm { members, validity } => (
-            open()?.issue_for_helm(helm::identities(*members)?, expiry(validity))?,
+            open()?.issue_for_helm(validity.of(helm::identities(*members)?))?,
             "Keep the file as secret as the keys.",
         ),
         Command::Renew { names, validity } => (
-            renew(&mut open()?, names, expiry(validity))?,
+            renew(&mut open()?, names, validity)?,
             "Copy each file over the one in use. Nothing needs a restart.",
         ),
         Command::Rotate { valid_for } => {
@@ -152,7 +163,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             keys.authority.rotate();
             let advice = "Copy each file over the one in use. Then run `coracle keys retire`.";
             match valid_for {
-                Some(seconds) => (renew(&mut keys, &[], now_s() + seconds)?, advice),
+                Some(_) => (renew(&mut keys, &[], &Validity { valid_for: *valid_for })?, advice),
                 None => (issue_again(&mut keys)?, advice),
             }
         }
@@ -185,17 +196,21 @@ fn newest(keys: &KeyDirectory) -> Vec<IssuedKey> {
 /// Gives each name a new key that expires when its present one does.
 fn issue_again(keys: &mut KeyDirectory) -> Result<String, Failure> {
     let all = newest(keys).into_iter().filter(|it| !it.is_revoked);
-    keys.issue_each(all.map(|it| (it.identity, it.expiry_s)).collect())
+    keys.issue(all.map(|it| (it.identity, it.expiry_s)).collect())
 }
 
-fn renew(keys: &mut KeyDirectory, names: &[String], expiry_s: i64) -> Result<String, Failure> {
+fn renew(
+    keys: &mut KeyDirectory,
+    names: &[String],
+    validity: &Validity,
+) -> Result<String, Failure> {
     let mut all: Vec<_> =
         newest(keys).into_iter().filter(|it| !it.is_revoked).map(|it| it.identity).collect();
     if let Some(name) = names.iter().find(|name| all.iter().all(|it| it.name() != *name)) {
         return Err(format!("no key is called {name:?}, or it is revoked: issue one").into());
     }
     all.retain(|it| names.is_empty() || names.iter().any(|name| name == it.name()));
-    keys.issue(all, expiry_s)
+    keys.issue(validity.of(all))
 }
 
 fn list(keys: &[IssuedKey], is_json: bool) -> Result<(), Failure> {

@@ -56,6 +56,24 @@ fn only_a_revocation_changes_the_files_of_others() {
 }
 
 #[test]
+fn the_keys_of_members_last_ten_years_and_others_one() {
+    let office = Office::new("lifetimes");
+    office.run("keys helm").unwrap();
+    for command in ["keys list", "keys renew"] {
+        office.run(command).unwrap();
+        let list = office.run("keys list").unwrap();
+        let year_of = |name: &str| -> i32 {
+            let line = list.lines().find(|line| line.starts_with(name)).unwrap();
+            line.split_whitespace().nth(2).unwrap()[..4].parse().unwrap()
+        };
+        // Leap days may move an expiry into the year before.
+        for member in ["member-0", "member-4"] {
+            assert!((8..=9).contains(&(year_of(member) - year_of("operator"))), "{list}");
+        }
+    }
+}
+
+#[test]
 fn a_rotation_keeps_each_expiry_unless_it_is_given_one() {
     let office = Office::new("rotation");
     office.run("keys issue guest --role client --valid-for 2h").unwrap();

@@ -69,17 +69,8 @@ impl KeyDirectory {
         })
     }
 
-    /// Returns a line for each file.
-    pub(super) fn issue(
-        &mut self,
-        identities: Vec<Identity>,
-        expiry_s: i64,
-    ) -> Result<String, Failure> {
-        self.issue_each(identities.into_iter().map(|it| (it, expiry_s)).collect())
-    }
-
-    /// The same with an expiry for each key.
-    pub(super) fn issue_each(&mut self, keys: Vec<(Identity, i64)>) -> Result<String, Failure> {
+    /// Each key has its expiry. Returns a line for each file.
+    pub(super) fn issue(&mut self, keys: Vec<(Identity, i64)>) -> Result<String, Failure> {
         let files = keys.into_iter().map(|(it, expiry_s)| self.authority.issue(it, expiry_s));
         let files: Vec<_> = files.collect::<Result<_, _>>()?;
         self.store(&files)
@@ -88,12 +79,11 @@ impl KeyDirectory {
     /// Issues those of these keys that have no usable file, and writes the values for the chart.
     pub(super) fn issue_for_helm(
         &mut self,
-        mut identities: Vec<Identity>,
-        expiry_s: i64,
+        mut keys: Vec<(Identity, i64)>,
     ) -> Result<String, Failure> {
-        identities.retain(|it| self.usable_file(it).is_none());
+        keys.retain(|(it, _)| self.usable_file(it).is_none());
         let has_values = self.path.join(helm::FILE_NAME).exists();
-        let issued = self.issue(identities, expiry_s)?;
+        let issued = self.issue(keys)?;
         Ok(if has_values { issued } else { issued + &self.store_helm_values()? })
     }
 
