@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use archive_client::secret::{Access, Secret};
 use runtime::config::{OptionRow, Setting, SettingError};
+use runtime::encryption::Encryption;
 use wire::time::Nanos;
 
 use crate::control::authentication::{AllowAll, Authenticator, SharedSecret};
@@ -182,6 +183,9 @@ runtime::config! {
         /// What clients without the secret may do: all, read-only (replay and list), or secret
         /// (nothing). The default is `secret` if a secret file is set, and `all` otherwise.
         access: Option<Access> = None, "coracle.archive.access";
+        /// `off` or `accept` allow clear text beyond loopback. With `require`, and by default
+        /// beyond loopback, the archive starts only on a driver that requires encryption.
+        encryption: Option<Encryption> = None, "coracle.encryption.mode";
     }
 }
 
@@ -320,6 +324,18 @@ impl Config {
         rows.extend(LimitsConfig::options());
         rows.extend(AccessConfig::options());
         rows
+    }
+
+    /// The channels on which other hosts may reach the archive, by property name.
+    #[must_use]
+    pub fn network_channels(&self) -> Vec<(&'static str, String)> {
+        let mut all = [self.control.values(), self.events.values()].concat();
+        all.retain(|(property, value)| match *property {
+            "aeron.archive.control.channel" => self.control.channel_enabled,
+            "aeron.archive.recording.events.channel" => self.events.enabled,
+            _ => value.starts_with("aeron:"),
+        });
+        all
     }
 
     /// Checks that the options are in range and do not contradict each other.

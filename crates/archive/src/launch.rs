@@ -5,10 +5,12 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
 
 use client::{AddError, Client, ClientError, ConnectError, Connecting, Pending, Subscription};
 use runtime::agent::{Agent, Halt, Work};
 use runtime::duty_cycle::FullPassTimer;
+use runtime::encryption::{Encryption, Exposed, check_loopback};
 use runtime::ports::Ports;
 use wire::counters::table::archive as rows;
 use wire::position::StreamId;
@@ -30,6 +32,16 @@ pub enum LaunchError {
     /// See [`DirectoryError`].
     #[error(transparent)]
     Directory(#[from] DirectoryError),
+    /// See [`Exposed`].
+    #[error(transparent)]
+    Exposed(#[from] Exposed),
+    /// The archive is to require encryption, which only its driver can do.
+    #[error(
+        "coracle.encryption.mode=require: no driver that requires encryption runs in {}: start it \
+         with --key-file",
+        .0.display()
+    )]
+    ClearDriver(PathBuf),
 }
 
 /// Why a launched archive cannot begin to accept requests, or later loses its client.
@@ -98,8 +110,10 @@ pub fn launch(
     now: Now,
 ) -> Result<Archive, LaunchError> {
     config.check()?;
-    let directory = Directory::open(ports, &config, &client_config.directory, now)?;
+    let driver_directory = client_config.directory.clone();
     let connecting = Client::connect(client_config, ports, now);
+    check_encryption(&config, (&connecting, &driver_directory), ports, now)?;
+    let directory = Directory::open(ports, &config, &driver_directory, now)?;
     let stage = Stage::Connecting(Box::new((connecting, directory, authenticator)));
     Ok(Archive {
         config,
@@ -108,6 +122,22 @@ pub fn launch(
         pass_timer: FullPassTimer::relaxed(),
         ends_stalled_replays: false,
     })
+}
+
+/// Waits for the driver if the result depends on it.
+fn check_encryption(
+    config: &Config,
+    (driver, directory): (&Connecting, &Path),
+    ports: &Ports,
+    now: Now,
+) -> Result<(), LaunchError> {
+    let refusal = match config.access.encryption {
+        None => check_loopback(config.network_channels(), &*ports.network).err().map(Into::into),
+        Some(Encryption::Require) => Some(LaunchError::ClearDriver(directory.into())),
+        Some(_) => None,
+    };
+    let mode = || driver.driver_counter(wire::counters::table::encryption::MODE.type_id, now);
+    refusal.filter(|_| mode() != Some(Encryption::Require as i64)).map_or(Ok(()), Err)
 }
 
 impl Archive {

@@ -10,6 +10,7 @@ use runtime::files::Mapping;
 use runtime::{Nanos, Now, Ports};
 use wire::cnc as layout;
 use wire::control::ClientId;
+use wire::counters::CounterTypeId;
 
 use crate::client::Client;
 use crate::cnc::{Cnc, CncState};
@@ -61,6 +62,21 @@ impl Connecting {
                 self.check_timeout(now)
             }
         }
+    }
+
+    /// The value of the driver's first counter of this type, if it has one. Blocks until a driver
+    /// runs, for at most the driver timeout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn driver_counter(&self, type_id: CounterTypeId, now: Now) -> Option<i64> {
+        for _ in 0..=self.config.driver_timeout.0 / RETRY_INTERVAL.0 {
+            if let Ok(cnc) = self.find_driver(now).ok()? {
+                let all = cnc.counters();
+                return cnc.counter_value(all.ids().find(|id| all.type_id(*id) == Some(type_id))?);
+            }
+            self.ports.files.pause(RETRY_INTERVAL).then_some(())?;
+        }
+        None
     }
 
     fn check_timeout(&self, now: Now) -> Result<Option<Client>, ConnectError> {

@@ -38,13 +38,18 @@ pub(crate) struct MediaDriver {
 }
 
 impl MediaDriver {
-    pub(crate) fn new(options: &ConnectOptions) -> Result<Self, ConnectionError> {
+    /// `is_local` is whether all members are on loopback.
+    pub(crate) fn new(options: &ConnectOptions, is_local: bool) -> Result<Self, ConnectionError> {
         let is_external = matches!(options.driver, DriverChoice::External(_));
         let variable =
             std::env::var_os("CORACLE_KEY_FILE").filter(|it| !it.is_empty() && !is_external);
         let mut encryption = EncryptionConfig::default();
         encryption.key_file = options.key_file.clone().or_else(|| variable.map(Into::into));
         (encryption.secret, encryption.mode) = (options.secret.clone(), options.encryption);
+        // Otherwise anyone who poses as a member without the secret would be sent the secret.
+        if encryption.secret.is_set() && !is_local && !is_external {
+            encryption.mode.get_or_insert(Encryption::Require);
+        }
         let (mode, has_key) = (encryption.mode(), encryption.key_file.is_some());
         if mode != Encryption::Off && !has_key && !encryption.secret.is_set() {
             return Err(invalid(
@@ -56,7 +61,7 @@ impl MediaDriver {
         // Another driver has another key, or none.
         let needs_own = mode == Encryption::Require || has_key && mode != Encryption::Off;
         let choice = match options.driver.clone() {
-            DriverChoice::Automatic if needs_own => DriverChoice::Embedded,
+            DriverChoice::Automatic if mode != Encryption::Off => DriverChoice::Embedded,
             DriverChoice::External(_) if needs_own => {
                 let rule =
                     "that driver does the encrypting: set key_file and encryption only there";
@@ -221,6 +226,16 @@ fn is_abandoned(directory: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_leaves_this_host_in_clear_text_only_if_an_option_allows_that() {
+        let mode =
+            |options, is_local| MediaDriver::new(options, is_local).unwrap().encryption.mode();
+        let options = ConnectOptions::new().secret("sixteen bytes or more");
+        let accepting = options.clone().encryption(Encryption::Accept);
+        assert_eq!(mode(&options, false), Encryption::Require);
+        assert_eq!([mode(&options, true), mode(&accepting, false)], [Encryption::Accept; 2]);
+    }
 
     #[test]
     fn only_directories_of_dead_embedded_drivers_are_removed() {

@@ -104,8 +104,8 @@ impl ConnectOptions {
         Self { key_file: Some(path.into()), ..self }
     }
 
-    /// Whether clear text is allowed. By default a key requires encryption, and a secret encrypts
-    /// for members that can.
+    /// Whether clear text is allowed. By default a key requires encryption, and so does a secret
+    /// unless all members are on loopback.
     pub fn encryption(self, encryption: Encryption) -> Self {
         Self { encryption: Some(encryption), ..self }
     }

@@ -63,7 +63,7 @@ impl RemoteCluster {
         // The consensus port follows the ingress port.
         let members = members::parse(members, base_port.saturating_add(1))?;
         let (ports, now) = (os::ports(None).map_err(failed)?, os::clock::now());
-        let mut driver = MediaDriver::new(&ConnectOptions::new().key_file(key_file))?;
+        let mut driver = MediaDriver::new(&ConnectOptions::new().key_file(key_file), false)?;
         if let Some(key) = driver.key(&ports, now)?.filter(|it| it.role() != Role::Operator) {
             let path = key_file.display();
             return Err(failed(format!("{path} has the key of {key}: expected the role operator")));

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
+use runtime::encryption::is_loopback;
 use runtime::idle::IdleAction;
 use runtime::{Agent as _, Now, Ports, Work};
 
@@ -129,7 +130,8 @@ impl OsHost {
     ) -> Result<Self, ConnectionError> {
         let secret = options.secret.read(&os::read_only::read);
         secret.map_err(|error| ConnectionError::InvalidArgument(error.to_string()))?;
-        let driver = MediaDriver::new(options)?;
+        let is_local = members.iter().all(|member| is_loopback(&member.endpoint()));
+        let driver = MediaDriver::new(options, is_local)?;
         driver.key(ports, os::clock::now())?;
         let local_endpoint = LocalEndpoint::new(members, options.local_address.as_deref())?;
         Ok(Self { driver, local_endpoint })

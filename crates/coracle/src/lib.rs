@@ -75,6 +75,8 @@ pub mod gateway;
 mod inspect;
 pub mod monitor;
 mod options;
+#[doc(hidden)]
+pub mod path_mtu;
 #[cfg(test)]
 mod reference;
 #[doc(hidden)]

@@ -21,6 +21,9 @@ pub enum BackupLaunchError {
     /// Options of the node are invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// Other hosts could use the backup in clear text.
+    #[error(transparent)]
+    Exposed(#[from] runtime::encryption::Exposed),
     /// The media driver could not be launched.
     #[error("driver: {0}")]
     Driver(#[from] driver::LaunchError),
@@ -137,19 +140,19 @@ fn check_is_unused(directory: &Path, ports: &Ports) -> Result<(), cluster_backup
 
 /// Launches the driver, the archive and the agent that makes the copies.
 pub(crate) fn launch_parts(
-    config: Config,
+    mut config: Config,
     backup: cluster_backup::Config,
     report: Report,
     ports: &Ports,
     now: Now,
 ) -> Result<(Box<dyn Agent>, archive::Archive, ClusterBackup), BackupLaunchError> {
     check_is_unused(&backup.directory, ports)?;
+    config.choose_encryption(Some(&backup), ports)?;
     config.check_key(false, ports, now)?;
+    config.remember_encryption_in(&backup.directory, &*ports.files)?;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));
-    let mut driver = config.driver;
-    driver.encryption.remember_revocations_in(&backup.directory);
-    let mut driver = driver::launch(driver, ports, now)?.together();
+    let mut driver = driver::launch(config.driver, ports, now)?.together();
     let authenticator = config.archive.access.authenticator();
     let archive = archive::launch(config.archive, archive_client, authenticator, ports, now);
     let mut archive = archive.inspect_err(|_| driver.on_close(now))?;

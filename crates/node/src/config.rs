@@ -248,7 +248,11 @@ impl Config {
             // The file may be a pipe, which can be read only once.
             self.cluster_access.secret.clone_from(&self.archive.access.secret);
         }
+        let encrypts_with_it = self.cluster_access.secret == encryption.secret;
         self.cluster_access.secret.read(read)?;
+        if encrypts_with_it {
+            encryption.secret.clone_from(&self.cluster_access.secret);
+        }
         encryption.second_secret.read(read)?;
         self.archive.access.secret.accept_too(&encryption.second_secret);
         self.cluster_access.secret.accept_too(&encryption.second_secret);

@@ -12,6 +12,7 @@ pub mod backup;
 pub mod config;
 pub mod driver_directory;
 pub mod echo;
+pub mod encryption;
 pub mod node;
 mod observed_module;
 mod ports;

@@ -51,6 +51,9 @@ pub enum LaunchError {
         /// Number of services in the options.
         configured: usize,
     },
+    /// Other hosts could use the node in clear text.
+    #[error(transparent)]
+    Exposed(#[from] runtime::encryption::Exposed),
     /// The media driver could not be launched.
     #[error("driver: {0}")]
     Driver(#[from] driver::LaunchError),
@@ -126,14 +129,14 @@ pub fn launch(
     if given != configured || service_count < given {
         return Err(LaunchError::Services { given, configured: configured.min(service_count) });
     }
+    config.choose_encryption(None, ports)?;
     config.check_key(true, ports, now)?;
     config.cluster.is_log_synced = config.is_synced();
+    config.remember_encryption_in(&config.cluster.member.directory.clone(), &*ports.files)?;
     let termination_timeout = config.cluster.timeouts.termination_timeout;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, module_client) = (client("archive"), client("consensus module"));
-    let mut driver = config.driver;
-    driver.encryption.remember_revocations_in(&config.cluster.member.directory);
-    let mut driver = driver::launch(driver, ports, now)?;
+    let mut driver = driver::launch(config.driver, ports, now)?;
     let mut archive = config.archive;
     // The module refuses new sessions if the free disk space is below the configured
     // `low_storage_space_threshold`. Below a quarter of this threshold, the module stops. As long

@@ -274,6 +274,10 @@ impl Settings {
         for (property, text) in &self.properties {
             config.set(property, text)?;
         }
+        let encryption = &mut config.driver.encryption;
+        if !encryption.secret.is_set() && encryption.key_file.is_none() {
+            encryption.secret.clone_from(&config.cluster_access.secret);
+        }
         config.check_access()?;
         config.check_retention()?;
         Ok(config)

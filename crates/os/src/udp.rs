@@ -1,7 +1,7 @@
 //! Creation and configuration of UDP sockets.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 #[cfg(target_os = "linux")]
 use std::os::fd::AsRawFd as _;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -82,6 +82,10 @@ impl Network for OsNetwork {
 
     fn scope_id(&self, interface: &str) -> u32 {
         interfaces::index_of_name(interface)
+    }
+
+    fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+        (host, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip()).collect()
     }
 
     fn default_buffer_lengths(&self) -> io::Result<BufferLengths> {

@@ -18,6 +18,7 @@ pub mod directory_owner;
 pub mod duty_cycle;
 #[doc(hidden)]
 pub mod elastic;
+pub mod encryption;
 pub mod event_log;
 pub mod files;
 pub mod identity;

@@ -117,6 +117,12 @@ pub trait Network: Send + Sync {
         0
     }
 
+    /// The addresses of a host name; none if it is unknown. Blocks, so only a launch calls this.
+    fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+        let _ = host;
+        Vec::new()
+    }
+
     /// The buffer lengths of a socket whose options request no lengths.
     ///
     /// # Errors
@@ -153,6 +159,10 @@ impl<N: Network + ?Sized> Network for Arc<N> {
 
     fn scope_id(&self, interface: &str) -> u32 {
         (**self).scope_id(interface)
+    }
+
+    fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+        (**self).addresses_of(host)
     }
 
     fn default_buffer_lengths(&self) -> io::Result<BufferLengths> {

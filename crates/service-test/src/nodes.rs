@@ -85,6 +85,8 @@ impl Nodes {
         // Raises the limit, because sessions that clients abandon after faults stay open until
         // their timeout.
         settings.properties.push(("aeron.cluster.max.sessions".into(), "200".into()));
+        // The hosts are simulated.
+        settings.properties.push(("coracle.encryption.mode".into(), "off".into()));
         settings.properties.extend(self.setup.properties.iter().cloned());
         settings
     }

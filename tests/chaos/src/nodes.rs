@@ -272,7 +272,7 @@ impl Nodes {
         let errors = output.try_clone().map_err(|error| error.to_string())?;
         let file = self.disk.join(format!("member-{id}.toml"));
         let keys = format!(
-            "{}member_id = {id}\ndirectory = {:?}\naeron_directory = {:?}\n",
+            "{}member_id = {id}\ndirectory = {:?}\naeron_directory = {:?}\nencryption = 'off'\n",
             self.setup.common_keys(),
             node.machine.disk.join("node"),
             node.driver_directory

@@ -42,7 +42,7 @@ fn with_keys(cluster: &mut Cluster, network: &Network) -> Outcome {
     for role in ["client", "backup", "operator"] {
         cluster.tool(&format!("keys issue a-{role} --role {role}"))?;
     }
-    cluster.start_all("")?;
+    cluster.start_all("--encryption off")?;
     let (tap, clear) =
         (Wiretap::listen(vec![PAYLOAD.into()])?, Traffic::start(ConnectOptions::new())?);
     pause(1);
@@ -84,14 +84,14 @@ fn with_secrets(cluster: &mut Cluster, _: &Network) -> Outcome {
     cluster.start_all("--secret-file old")?;
     let tap = Wiretap::listen(SECRETS.into_iter().chain([PAYLOAD]).map(Vec::from).collect())?;
     let old = Traffic::start(ConnectOptions::new().secret(SECRETS[0]))?;
-    cluster.restart_all("--secret-file old --second-secret-file new --encryption require")?;
-    cluster.restart_all("--secret-file new --second-secret-file old --encryption require")?;
+    cluster.restart_all("--secret-file old --second-secret-file new")?;
+    cluster.restart_all("--secret-file new --second-secret-file old")?;
     capture(cluster, SECRETS.map(Vec::from).into(), "--secret-file old")?;
     let new =
         Traffic::start(ConnectOptions::new().secret(SECRETS[1]).encryption(Encryption::Require))?;
     old.report("a second secret");
     let earlier = old.finish()?;
-    cluster.restart_all("--secret-file new --encryption require")?;
+    cluster.restart_all("--secret-file new")?;
     new.report("the first secret removed");
     ensure(tap.finish()?.findings == 0, "the change has shown a secret or payload")?;
     cluster.check_executed(earlier + new.finish()?)

@@ -4,18 +4,19 @@ mod feed;
 mod host;
 mod keys;
 mod network;
-mod path_mtu;
 mod storage;
 
 use std::path::PathBuf;
 
 use coracle::monitor::Observer;
 use coracle::os;
+use coracle::path_mtu::{self, Finding};
 use coracle::properties::Sources;
 use coracle::{NodeConfiguration, NodeOptions};
 use serde_json::json;
 
 use crate::Failure;
+use crate::inspect::log_end;
 use crate::terminal::output::{NegativeResult, Report, printable};
 
 #[derive(clap::Args)]
@@ -73,18 +74,18 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
         Ok(result) => result,
         Err(error) => return vec![("configuration", Verdict::Failure(error.to_string()))],
     };
-    let (is_member, config) = (node.standby_of().is_none(), node.config);
+    let (is_member, mut config) = (node.standby_of().is_none(), node.config);
     let mut checks = Vec::new();
     if has_files {
         let mut observer = Observer::at_path(&config.cluster.member.directory, None);
         let is_running = observer.status(os::clock::now()).driver.is_running;
         checks.push(("configuration", Verdict::Ok("all options are valid".to_string())));
         checks.extend(coracle::exposed_secret(&config).map(|it| ("secret", Verdict::Warning(it))));
-        checks.push(("encryption", keys::check(&config, is_member)));
+        checks.push(("encryption", keys::check(&mut config, is_member)));
         checks.push(("log growth", storage::check_growth(&config)));
         checks.push(("names", network::check_names(&config)));
         checks.push(("ports", network::check_ports(&config, is_running)));
-        checks.extend(path_mtu::check(&config).into_iter().map(|verdict| ("path MTU", verdict)));
+        checks.extend(check_paths(&config).map(|verdict| ("path MTU", verdict)));
     }
     let archive = &config.archive.storage.directory;
     let threshold = u64::try_from(config.archive.storage.low_storage_space_threshold).unwrap_or(0);
@@ -99,6 +100,15 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
     ]);
     checks.extend(feed::check(&config).map(|verdict| ("feed", verdict)));
     checks
+}
+
+fn check_paths(config: &coracle::node::Config) -> impl Iterator<Item = Verdict> {
+    let log = log_end::read(&config.cluster.member.directory, &config.archive.storage.directory);
+    let recorded_mtu = log.ok().flatten().map(|(_, recording)| recording.mtu_length);
+    path_mtu::check(config, recorded_mtu).into_iter().map(|finding| match finding {
+        Finding::Carries(text) => Verdict::Ok(text),
+        Finding::Drops(text) | Finding::NotChecked(text) => Verdict::Warning(text),
+    })
 }
 
 /// Reads the node's configuration. Also returns true if `paths` names configuration files, and

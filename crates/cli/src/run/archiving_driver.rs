@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use coracle::properties::{GivenOptions, aeron, options_of_all, set_in_all};
 use coracle::runtime::Nanos;
 use coracle::runtime::config::{OptionRow, SettingError};
+use coracle::runtime::encryption::{Exposed, check_loopback};
 use coracle::runtime::event_log::EventOptions;
 use coracle::{Archive, ArchiveThreadOptions, Driver, archive, client, driver};
 
@@ -89,6 +90,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return Ok(());
     }
     config.client.directory.clone_from(&config.driver.directory.path);
+    // The archive would refuse too, but only after the driver has created its files.
+    let encryption = &config.driver.encryption;
+    if encryption.mode.is_none() && encryption.key_file.is_none() {
+        check_loopback(config.archive.network_channels(), &*coracle::os::ports(None)?.network)
+            .map_err(|error| Exposed { has_secret: encryption.secret.is_set(), ..error })?;
+    }
     let stop = coracle::os::signal::termination()?;
     let _event_log = coracle::os::event_log::start(&config.events)?;
     let driver = Driver::launch(config.driver)?;

@@ -21,7 +21,7 @@ use coracle::monitor::{EventFormat, ListenAddress, Monitor, MonitorOptions, Obse
 use coracle::node::{self, Config};
 use coracle::runtime::config::Setting as _;
 use coracle::runtime::{Halt, Nanos};
-use coracle::{BackupConfiguration, BackupFlags, NodeOptions, os};
+use coracle::{BackupConfiguration, BackupFlags, Encryption, NodeOptions, os};
 
 use crate::Failure;
 use crate::run::properties::{self, PropertyFlags};
@@ -66,6 +66,9 @@ pub(crate) struct Arguments {
     /// File with a key of the role backup, if the cluster has keys.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// `off`, `accept` or `require`, as on the members. Needed for clear text beyond loopback.
+    #[arg(long, value_name = "MODE", value_parser = Encryption::parse)]
+    encryption: Option<Encryption>,
     /// Copy all that is committed now, verify the copy, and exit. Exit code 0 means that the copy
     /// is complete, durable and intact.
     #[arg(long)]
@@ -178,6 +181,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let BackupConfiguration { mut config, backup, .. } = read;
     config.read_secrets(&os::read_only::read)?;
+    config.choose_encryption(Some(&backup), &os::ports(None)?)?;
     let copy = Directories::new(backup.directory.clone(), config.archive.storage.directory.clone());
     // A continuous backup repeats a failed upload after its interval.
     let patience = Duration::from_secs(if arguments.once { arguments.timeout.into() } else { 0 });
@@ -256,6 +260,7 @@ fn flags(arguments: &Arguments) -> BackupFlags {
     flags.interval = arguments.interval;
     flags.aeron_directory.clone_from(&arguments.aeron_directory);
     flags.key_file.clone_from(&arguments.key_file);
+    flags.encryption = arguments.encryption;
     flags.secret_file.clone_from(&arguments.secret_file);
     flags
 }

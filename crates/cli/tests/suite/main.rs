@@ -10,6 +10,7 @@ mod flags;
 mod keys;
 mod machines;
 mod monitoring;
+mod networks;
 mod new;
 mod replay;
 mod s3;

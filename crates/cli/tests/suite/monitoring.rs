@@ -218,7 +218,8 @@ fn a_member_with_another_secret_names_that_cause_for_the_missing_members() {
     host.configure_cluster(2, 28_400);
     for id in ["0", "1"] {
         fs::write(host.directory.join(format!("secret-{id}")), id).unwrap();
-        host.start(id, &format!("node --config {id}.toml --secret-file secret-{id}"));
+        let secret = format!("--secret-file secret-{id} --encryption accept");
+        host.start(id, &format!("node --config {id}.toml {secret}"));
     }
     let output = wait_for("Member 1 runs, but is refused", || host.output_of("0"));
     assert!(!output.contains("is.new"), "{output}");

@@ -67,6 +67,8 @@ impl Cluster {
         if let Some(secret) = secret {
             std::fs::write(self.path("secret", id), secret).unwrap();
             command.arg("--secret-file").arg(self.path("secret", id));
+            // Otherwise the drivers would refuse strangers before the members can.
+            command.args(["--encryption", "accept"]);
         }
         os::process::bind_to_parent(&mut command);
         self.nodes[id] = Some(command.stdout(Stdio::null()).spawn().unwrap());

@@ -237,6 +237,8 @@ pub struct Config {
     /// Stream on which the archives of other members receive requests. `None`: the same as that of
     /// this member's archive, as in Aeron.
     pub other_archives_stream: Option<StreamId>,
+    /// Whether new members must be on loopback, because the node has no key and no `encryption`.
+    pub is_loopback_only: bool,
     #[doc(hidden)]
     pub operator_desk: Option<crate::OperatorDesk>,
     /// For tests only: which rules of docs/internals/election.md are switched on.
@@ -259,6 +261,7 @@ impl Default for Config {
             time_unit: TimeUnit::Millis,
             app_version: APP_VERSION,
             archive_storage: None,
+            is_loopback_only: false,
             operator_desk: None,
             is_log_synced: false,
             other_archives_stream: None,
@@ -353,6 +356,7 @@ pub struct Settings {
     pub control: ChannelUri,
     /// Channel on which the module writes its snapshot.
     pub snapshot: ChannelUri,
+    pub(crate) is_loopback_only: bool,
 }
 
 impl Config {
@@ -447,6 +451,7 @@ impl Config {
             consensus: self.consensus(&members, &log)?,
             members,
             own,
+            is_loopback_only: self.is_loopback_only,
             ingress: channel("aeron.cluster.ingress.channel", &channels.ingress_channel)?,
             egress: egress.map(|it| channel("aeron.cluster.egress.channel", it)).transpose()?,
             egress_term_length: check_term_length(

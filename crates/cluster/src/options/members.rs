@@ -96,6 +96,12 @@ pub fn to_text(members: &[ClusterMember]) -> String {
 }
 
 impl ClusterMember {
+    /// All endpoints that the member has.
+    pub fn endpoints(&self) -> impl Iterator<Item = &str> {
+        let usual = [&self.ingress, &self.consensus, &self.log, &self.catchup, &self.archive];
+        usual.into_iter().chain(&self.archive_response).map(String::as_str)
+    }
+
     pub(crate) fn parse(text: &str) -> Result<Self, MembersError> {
         let fields: Vec<&str> =
             text.trim().trim_end_matches(',').split(',').map(str::trim).collect();

@@ -73,6 +73,8 @@ pub enum ChangeError {
     LastMember,
     /// The cluster has [`MEMBERS_MAX`] members.
     TooMany,
+    /// This new member is not on loopback, and the present ones have no keys and no `encryption`.
+    BeyondLoopback(MemberId),
 }
 
 impl ChangeError {
@@ -91,6 +93,7 @@ impl ChangeError {
             Self::EndpointTaken(member) => (8, Some(member)),
             Self::LastMember => (9, None),
             Self::TooMany => (10, None),
+            Self::BeyondLoopback(member) => (11, Some(member)),
         }
     }
 
@@ -108,6 +111,7 @@ impl ChangeError {
             Self::EndpointTaken(member),
             Self::LastMember,
             Self::TooMany,
+            Self::BeyondLoopback(member),
         ];
         all.into_iter().find(|error| error.to_parts().0 == code)
     }
@@ -153,6 +157,12 @@ impl fmt::Display for ChangeError {
             }
             Self::LastMember => out.write_str("the only member cannot be removed"),
             Self::TooMany => write!(out, "a cluster has at most {MEMBERS_MAX} members"),
+            Self::BeyondLoopback(MemberId(id)) => write!(
+                out,
+                "the new member {id} is not on loopback, and this cluster has no keys: make them \
+                 with `coracle keys init` and `coracle keys issue`, or restart the members with \
+                 encryption = \"off\""
+            ),
         }
     }
 }

@@ -151,7 +151,8 @@ impl Gateway {
         if let Some(path) = &config.driver.encryption.key_file {
             connect = connect.key_file(path);
         }
-        if let Some(path) = config.cluster_access.secret.file() {
+        let secrets = [&config.cluster_access.secret, &config.driver.encryption.secret];
+        if let Some(path) = secrets.into_iter().find_map(|secret| secret.file()) {
             connect = connect.secret_file(path);
         }
         if let Some(mode) = config.driver.encryption.mode {

@@ -43,6 +43,8 @@ pub struct BackupFlags {
     pub secret_file: Option<PathBuf>,
     /// File with the key of the backup.
     pub key_file: Option<PathBuf>,
+    /// Whether clear text is allowed.
+    pub encryption: Option<crate::Encryption>,
 }
 
 /// All options of a backup, from all sources: the arguments of [`node::backup::launch_with`].
@@ -153,6 +155,7 @@ fn node_options_of(flags: &BackupFlags) -> NodeOptions {
         base_port: flags.base_port,
         secret_file: flags.secret_file.clone(),
         key_file: flags.key_file.clone(),
+        encryption: flags.encryption,
         ..NodeOptions::default()
     }
 }

@@ -112,8 +112,9 @@ keys! {
     ];
     /// File with a secret that is accepted too, while the cluster changes its secret.
     second_secret_file: PathBuf, "FILE", sets &["coracle.second.secret.file"];
-    /// `off`, `accept` (clear text too) or `require`.
-    encryption: Encryption = "require with key_file, accept with only secret_file", "MODE",
+    /// `off`, `accept` (clear text too) or `require`. Without it and without a key, a node stays on
+    /// loopback (docs/operating/security.md).
+    encryption: Encryption = "require with key_file, and in a new cluster with secret_file", "MODE",
         sets &["coracle.encryption.mode"];
     /// Take a snapshot when the last one is this old, such as 10m (docs/operating/snapshots.md).
     snapshot_interval: Interval = "never; 1h if typed", "DURATION", sets &[retention::INTERVAL];

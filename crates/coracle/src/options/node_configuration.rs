@@ -199,8 +199,13 @@ impl NodeConfiguration {
         let growth = growth_warning(&config, (is_typed || are_all_here).then_some(is_typed));
         config.read_secrets(&os::read_only::read)?;
         exposed_secret(&config).iter().for_each(|warning| standby::report(warning));
+        let ports = os::ports(None)?;
+        // A promotion and the gateway need the mode. A standby chooses it at its launch.
+        if standby_of.is_none() {
+            config.choose_encryption(None, &ports).map_err(node::LaunchError::from)?;
+        }
         config
-            .check_key(standby_of.is_none(), &os::ports(None)?, os::clock::now())
+            .check_key(standby_of.is_none(), &ports, os::clock::now())
             .map_err(node::LaunchError::from)?;
         let change = match standby_of {
             None => promotion::prepare(&config, run.promotion, stop, standby::report)?,
@@ -222,7 +227,7 @@ impl NodeConfiguration {
             Some(members) => {
                 Node::launch_standby(config, (members, run.standby_interval), services, &run)?
             }
-            None => Node::launch_with(config, services, authenticator, &os::ports(None)?, &run)?,
+            None => Node::launch_with(config, services, authenticator, &ports, &run)?,
         };
         growth.iter().for_each(|warning| standby::report(warning));
         (node.change, node.gateway) = (change, gateway);

@@ -43,6 +43,9 @@ impl Archive {
     /// returns before the archive has connected to the driver. If the archive finds no driver
     /// within the timeout, the archive ends, and [`Archive::close`] returns the cause.
     ///
+    /// An archive beyond loopback first waits for its driver, which must require encryption, unless
+    /// `config.access.encryption` allows clear text.
+    ///
     /// # Errors
     /// See [`ArchiveStartError`].
     pub fn launch(config: Config, aeron: client::Config) -> Result<Self, ArchiveStartError> {

@@ -50,7 +50,8 @@ const THREAD_END_TIME_MIN: Nanos = Nanos::from_millis(200);
 #[derive(Debug, thiserror::Error)]
 pub enum NodeStartError {
     /// The system provides no random numbers, no sockets or no thread; a secret file cannot be
-    /// read; a standby cannot start; or the promotion of a standby is refused.
+    /// read; the path to a member drops long datagrams; a standby cannot start; or the promotion of
+    /// a standby is refused.
     #[error("node cannot start: {0}")]
     System(#[from] io::Error),
     /// See [`LaunchError`].
@@ -137,7 +138,11 @@ impl Node {
         run: &RunOptions,
     ) -> Result<Self, NodeStartError> {
         config.read_secrets(&os::read_only::read)?;
+        config.choose_encryption(None, ports).map_err(LaunchError::from)?;
         check_restore_is_complete(&*ports.files, &config.cluster.member.directory)?;
+        if !node::encryption::has_run_in(&*ports.files, &config.cluster.member.directory) {
+            crate::path_mtu::check_first_start(&config)?;
+        }
         config.services.iter().try_for_each(crate::backup::move_to_feed_directory)?;
         os::process::raise_open_file_limit();
         let (threads, idle) = (config.threads, config.idle);

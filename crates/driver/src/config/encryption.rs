@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use runtime::config::Setting;
+pub use runtime::encryption::Encryption;
 use runtime::identity::Audience;
 use runtime::secret::Secret;
 
@@ -23,8 +24,8 @@ runtime::config! {
         secret: Secret = Secret::default(), "coracle.encryption.secret.file";
         /// File with a secret that is accepted too, while a cluster changes its secret.
         second_secret: Secret = Secret::default(), "coracle.second.secret.file";
-        /// `off`, `accept` or `require`. The default is `require` with a key, `accept` with only a
-        /// secret, and otherwise `off`.
+        /// `off`, `accept` or `require`. The default is `require` with a key, and in a new cluster
+        /// with a secret. Otherwise nodes and archives stay on loopback unless this is given.
         mode: Option<Encryption> = None, "coracle.encryption.mode";
         /// IP addresses that may use clear text in the mode `require`, joined by commas.
         exempt_hosts: HostList = HostList::default(), "coracle.encryption.exempt.hosts";
@@ -68,31 +69,6 @@ impl EncryptionConfig {
                 "a second secret needs a first one",
             ),
         ]
-    }
-}
-
-/// Whether a driver encrypts its datagrams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Encryption {
-    /// Everything is clear text.
-    Off,
-    /// Encrypts for each peer that can, and uses clear text with the others. That stops those who
-    /// only listen, but not those who pose as a peer without keys.
-    Accept,
-    /// Neither sends nor accepts clear text.
-    Require,
-}
-
-impl Setting for Encryption {
-    fn parse(text: &str) -> Result<Self, String> {
-        let mut all = [Self::Off, Self::Accept, Self::Require].into_iter();
-        let mode = all.find(|mode| mode.show().eq_ignore_ascii_case(text));
-        mode.ok_or_else(|| "expected off, accept or require".to_string())
-    }
-
-    fn show(&self) -> String {
-        format!("{self:?}").to_lowercase()
     }
 }
 

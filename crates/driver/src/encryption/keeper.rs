@@ -111,7 +111,8 @@ fn read_secrets(config: &EncryptionConfig, files: &dyn Files) -> Result<Vec<Vec<
         let result = secret.read(&|path, length| files.read_start(path, length));
         let result = result.and_then(|()| match essence(secret.bytes()) {
             bytes if is_required && bytes.len() < SECRET_BYTES_MIN => Err(invalid(format!(
-                "encryption=require needs a secret of at least {SECRET_BYTES_MIN} random bytes"
+                "encryption=require needs a secret of at least {SECRET_BYTES_MIN} random bytes: \
+                 make one with `openssl rand -hex 32`, or set encryption=accept"
             ))),
             bytes => Ok(bytes.to_vec()),
         });

@@ -45,6 +45,7 @@ impl Plan {
     /// The options of a driver whose key has this name. `seed` is that of its process.
     pub(super) fn encryption(&self, name: &str, seed: u64) -> EncryptionConfig {
         let mut config = EncryptionConfig::default();
+        config.mode = Some(Encryption::Off);
         let stage = Rng::new(seed, "rollout").below(3);
         let (has_key, has_secret) = match self.wire {
             Some(Wire::Keys) => (true, false),

@@ -58,6 +58,7 @@ pub(super) fn config(has_checksums: bool) -> archive::Config {
     // log of the catalog, and checksums of frame headers.
     config.storage.guards = has_checksums;
     config.control.channel = "aeron:udp?endpoint=10.0.0.1:8010".to_string();
+    config.access.encryption = Some(driver::config::Encryption::Off);
     config
 }
 

@@ -41,6 +41,7 @@ pub(crate) fn config() -> Result<node::Config, String> {
     let term_length = Some(64 << 10);
     let settings = Settings { aeron_directory, term_length, ..Settings::new(ROOT, 0, members) };
     let mut config = settings.config().map_err(|error| error.to_string())?;
+    config.driver.encryption.mode = Some(driver::config::Encryption::Off);
     config.archive.storage.segment_file_length = 64 << 10;
     config.archive.storage.catalog_capacity = 4 << 10;
     Ok(config)

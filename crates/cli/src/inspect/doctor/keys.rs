@@ -7,12 +7,13 @@ use coracle::os;
 use super::Verdict;
 use crate::control::keys::WARNING_S;
 
-/// A standby may have the key of a backup.
-pub(super) fn check(config: &Config, is_member: bool) -> Verdict {
-    let (now, mode) = (os::clock::now(), config.driver.encryption.mode());
-    let key = os::ports(None)
-        .map_err(|it| it.to_string())
-        .and_then(|ports| config.check_key(is_member, &ports, now).map_err(|it| it.to_string()));
+/// Also chooses the mode, as a start would. A standby may have the key of a backup.
+pub(super) fn check(config: &mut Config, is_member: bool) -> Verdict {
+    let now = os::clock::now();
+    let key = os::ports(None).map_err(|it| it.to_string()).and_then(|ports| {
+        config.choose_encryption(None, &ports).map_err(|it| it.to_string())?;
+        config.check_key(is_member, &ports, now).map_err(|it| it.to_string())
+    });
     let holder = match key {
         Err(error) => return Verdict::Failure(error),
         Ok(None) => "the secret, without roles".to_string(),
@@ -28,8 +29,11 @@ pub(super) fn check(config: &Config, is_member: bool) -> Verdict {
             text
         }
     };
-    match mode {
-        Encryption::Off => Verdict::Ok("off; a shared network needs `coracle keys init`".into()),
+    match config.driver.encryption.mode() {
+        Encryption::Off if config.cluster.is_loopback_only => {
+            Verdict::Ok("off, on loopback".into())
+        }
+        Encryption::Off => Verdict::Ok("off, as the option encryption says".into()),
         Encryption::Require => Verdict::Ok(format!("required, with {holder}")),
         _ => Verdict::Warning(format!(
             "with {holder}, but clear text is accepted too: set encryption = \"require\" once all \

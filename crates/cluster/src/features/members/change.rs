@@ -11,7 +11,7 @@ use crate::features::Member;
 use crate::files::member_list::{MemberList, Row};
 use crate::options::channels::is_log_multi_destination;
 use crate::options::members::{self, ClusterMember};
-use crate::transport::peers::notice::unreachable_endpoint;
+use crate::transport::peers::notice::{unreachable_endpoint, would_expose};
 
 /// For how long a request waits for an obstacle that passes, such as the end of an election.
 const PATIENCE: Nanos = Nanos::from_secs(3);
@@ -160,6 +160,9 @@ fn next_list(
     {
         let applicant = notices.applicant(id, now).filter(|it| !is_unreachable(it));
         let applicant = applicant.ok_or(ChangeError::NotHeard(id))?;
+        if would_expose(settings, applicant) {
+            return Err(ChangeError::BeyondLoopback(id));
+        }
         let clashes = |it: &&ClusterMember| members::parse(&format!("{it}|{applicant}")).is_err();
         if let Some(other) = settings.members.iter().find(clashes) {
             return Err(ChangeError::EndpointTaken(other.id));

@@ -12,7 +12,7 @@ use crate::files::machines::{FILE_NAME, Machines, MachinesFile};
 use crate::member::Errors;
 use crate::options::config::{ChannelsConfig, Config, Settings};
 use crate::options::members;
-use crate::transport::peers::notice::unreachable_endpoint;
+use crate::transport::peers::notice::{Notice, NoticeKind, unreachable_endpoint, would_expose};
 use crate::transport::peers::{MachineEvent, Peers};
 
 /// The replacements that a member knows, and the file that stores them.
@@ -83,6 +83,11 @@ impl ReplacementExchange {
         replacements.on_tick(now.mono, |member| peers.is_connected(member));
         while let Some(event) = peers.next_machine_event() {
             match event {
+                MachineEvent::Notice(Notice { kind: NoticeKind::Request(_), sender, .. })
+                    if would_expose(settings, &sender) =>
+                {
+                    errors.report(consensus::ChangeError::BeyondLoopback(sender.id));
+                }
                 MachineEvent::Notice(notice) => replacements.on_notice(&notice, now.mono),
                 MachineEvent::Refused(member, endpoint) => {
                     replacements.on_refused(member, endpoint)

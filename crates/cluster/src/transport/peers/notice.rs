@@ -2,11 +2,13 @@
 
 use std::net::SocketAddr;
 
+use runtime::encryption::{host_of, is_loopback};
 use wire::bytes::EncodeError;
 use wire::cluster::peer::replacement::{self as wire_replacement, MachineNotice, Replacement};
 use wire::message::Message;
 
 use crate::files::machines::Machine;
+use crate::options::config::Settings;
 use crate::options::members::ClusterMember;
 
 /// Longest accepted endpoint in bytes: a DNS name and a port.
@@ -100,6 +102,14 @@ pub(crate) fn is_endpoint(text: &str) -> bool {
     text.len() <= ENDPOINT_LENGTH_MAX
         && text.chars().all(is_allowed)
         && text.rsplit_once(':').is_some_and(is_split)
+}
+
+/// Whether a new machine would take the log beyond loopback, in clear text that no option allows.
+/// The start has resolved the names of the present members.
+pub(crate) fn would_expose(settings: &Settings, machine: &ClusterMember) -> bool {
+    let present = || settings.members.iter().flat_map(ClusterMember::endpoints).map(host_of);
+    let is_local = |it: &str| is_loopback(it) || present().any(|host| host == host_of(it));
+    settings.is_loopback_only && !machine.endpoints().all(is_local)
 }
 
 /// An endpoint of `member` that other hosts cannot send to, such as `0.0.0.0:9003`.

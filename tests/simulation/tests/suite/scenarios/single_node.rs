@@ -121,6 +121,7 @@ fn launch_other(
     settings.term_length = Some(64 << 10);
     settings.properties =
         properties.iter().map(|&(name, text)| (name.into(), text.into())).collect();
+    settings.properties.push(("coracle.encryption.mode".into(), "off".into()));
     let services = (0..services).map(|_| Box::new(EchoService::default()) as _).collect();
     node::launch(settings.config().unwrap(), services, Box::new(AcceptAll), ports, *now)
 }

@@ -9,21 +9,18 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle::Encryption;
-use coracle::cluster::members::{self, ClusterMember};
-use coracle::node::Config;
-use coracle::os;
-use coracle::os::udp::{Calls, OsNetwork};
-use coracle::runtime::Nanos;
-use coracle::runtime::network::{Network as _, Outgoing, SocketOptions};
-use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType};
-use coracle::wire::position::{SessionId, StreamId};
-use coracle::wire::sealed::{Header, Kind, OVERHEAD};
-use coracle::wire::uri::ChannelUri;
-
-use super::Verdict;
-use crate::inspect::log_end;
+use cluster::members::{self, ClusterMember};
+use node::Config;
+use os::udp::{Calls, OsNetwork};
+use runtime::Nanos;
+use runtime::encryption::{Encryption, is_loopback};
+use runtime::network::{Network as _, Outgoing, SocketOptions};
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType};
+use wire::position::{SessionId, StreamId};
+use wire::sealed::{Header, Kind, OVERHEAD};
+use wire::uri::ChannelUri;
 
 /// The length of a heartbeat between members, and the smallest MTU.
 const SHORT_LENGTH: usize = 64;
@@ -35,6 +32,9 @@ const ATTEMPT_COUNT: usize = 6;
 const ATTEMPT_TIMEOUT: Nanos = Nanos::from_millis(220);
 /// How often a short probe must pass and a long one fail again, before a path counts as too narrow.
 const CONFIRMATION_COUNT: usize = 2;
+/// The last bytes of each probe.
+const PROBE_END: &[u8] = b"path MTU";
+const POLL_INTERVAL: Nanos = Nanos::from_millis(2);
 /// Bytes of the IP and UDP headers.
 const IPV4_HEADERS_LENGTH: usize = 28;
 const IPV6_HEADERS_LENGTH: usize = 48;
@@ -49,14 +49,78 @@ enum Path {
     Unanswered,
 }
 
-/// One verdict for each other member.
-pub(super) fn check(config: &Config) -> Vec<Verdict> {
+/// The result for the path to one member, as a text for the operator.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub enum Finding {
+    Carries(String),
+    Drops(String),
+    NotChecked(String),
+}
+
+/// One finding for each other member. `recorded_mtu` is that of the member's log, which keeps the
+/// MTU with which it began, whatever the options say now.
+#[must_use]
+pub fn check(config: &Config, recorded_mtu: Option<i32>) -> Vec<Finding> {
+    check_members(config, &own_and_others(config).1, recorded_mtu)
+}
+
+/// Refuses the first start of a member whose path to another one drops long datagrams. A member
+/// that does not answer yet tries the path at its own first start.
+pub(crate) fn check_first_start(config: &Config) -> io::Result<()> {
+    let (own, mut others) = own_and_others(config);
+    others.retain(|member| !is_loopback(&member.consensus));
+    let Some(own) = own.first().filter(|_| !others.is_empty()) else { return Ok(()) };
+    let is_done = AtomicBool::new(false);
+    let findings = std::thread::scope(|scope| {
+        // If the port cannot be bound, the launch says so.
+        scope.spawn(|| answer_probes(&own.consensus, &is_done));
+        let findings = check_members(config, &others, None);
+        // Relaxed: publishes no other data.
+        is_done.store(true, Ordering::Relaxed);
+        findings
+    });
+    findings.into_iter().try_for_each(|finding| match finding {
+        Finding::Drops(text) => Err(io::Error::other(text)),
+        _ => Ok(()),
+    })
+}
+
+fn own_and_others(config: &Config) -> (Vec<ClusterMember>, Vec<ClusterMember>) {
     let own = &config.cluster.member;
-    let mut others = members::parse(&own.members).unwrap_or_default();
-    others.retain(|member| member.id.0 != own.member_id);
+    let all = members::parse(&own.members).unwrap_or_default();
+    all.into_iter().partition(|member| member.id.0 == own.member_id)
+}
+
+/// Answers in place of the driver. Otherwise members that start together, behind firewalls that
+/// drop ICMP, would learn nothing.
+fn answer_probes(endpoint: &str, is_done: &AtomicBool) -> io::Result<()> {
+    let Some(address) = endpoint.to_socket_addrs()?.next() else { return Ok(()) };
+    let mut socket = OsNetwork::with_calls(Calls::Plain)?.bind(&SocketOptions::at(address))?;
+    while !is_done.load(Ordering::Relaxed) {
+        let mut sources = Vec::new();
+        socket.receive(16, &mut |datagram| {
+            // The drivers of running members must get no answer.
+            if datagram.bytes.len() >= SHORT_LENGTH && datagram.bytes.ends_with(PROBE_END) {
+                sources.push(datagram.source);
+            }
+        })?;
+        for source in sources {
+            socket.send(&[Outgoing { to: Some(source), datagrams: &[PROBE_END] }])?;
+        }
+        os::thread::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+fn check_members(
+    config: &Config,
+    others: &[ClusterMember],
+    recorded_mtu: Option<i32>,
+) -> Vec<Finding> {
     let (length, stream_id) = (
         (
-            longest_datagram(config),
+            longest_datagram(config, recorded_mtu),
             if config.driver.encryption.mode() == Encryption::Off { 0 } else { OVERHEAD },
         ),
         StreamId(config.cluster.channels.consensus_stream_id),
@@ -69,13 +133,10 @@ pub(super) fn check(config: &Config) -> Vec<Verdict> {
     })
 }
 
-/// The longest datagram that this member sends to others, in bytes. An existing log keeps the MTU
-/// with which it began, whatever the options say now.
-fn longest_datagram(config: &Config) -> usize {
+/// The longest datagram that this member sends to others, in bytes.
+fn longest_datagram(config: &Config, recorded_mtu: Option<i32>) -> usize {
     let channel = ChannelUri::parse(&config.cluster.channels.log_channel).ok();
-    let log = log_end::read(&config.cluster.member.directory, &config.archive.storage.directory);
-    let recorded = log.ok().flatten().map(|(_, recording)| recording.mtu_length);
-    let of_log = recorded.or_else(|| channel?.mtu().ok()?);
+    let of_log = recorded_mtu.or_else(|| channel?.mtu().ok()?);
     let terms = &config.driver.terms;
     // Snapshots are recorded over IPC, and copied to other members with the same MTU.
     let longest = terms.mtu.max(terms.ipc_mtu).max(of_log.unwrap_or(0));
@@ -86,19 +147,19 @@ fn check_member(
     member: &ClusterMember,
     stream_id: StreamId,
     (mtu, overhead): (usize, usize),
-) -> Verdict {
+) -> Finding {
     let length = mtu + overhead;
     let name = format!("member {} at {}", member.id.0, member.consensus);
     let address = member.consensus.to_socket_addrs().ok().and_then(|mut all| all.next());
     let Some(address) = address else {
-        return Verdict::Warning(format!("not checked: {name} has no address"));
+        return Finding::NotChecked(format!("not checked: {name} has no address"));
     };
     match measure(length, |length| probe(address, stream_id, length, overhead > 0)) {
-        Ok(Path::Carries) => Verdict::Ok(format!("datagrams of {length} bytes reach {name}")),
+        Ok(Path::Carries) => Finding::Carries(format!("datagrams of {length} bytes reach {name}")),
         Ok(Path::DropsAbove(longest)) => {
             let mtu = longest - overhead;
             let headers = if address.is_ipv4() { IPV4_HEADERS_LENGTH } else { IPV6_HEADERS_LENGTH };
-            Verdict::Warning(format!(
+            Finding::Drops(format!(
                 "the path to {name} drops datagrams of {length} bytes and carries those of \
                  {longest}, so one long message stops the log: give the routes between the \
                  members an MTU of {} (`ip route replace ROUTE mtu {0}`), or, before the cluster's \
@@ -107,11 +168,11 @@ fn check_member(
                 longest + headers
             ))
         }
-        Ok(Path::Unanswered) => Verdict::Warning(format!(
+        Ok(Path::Unanswered) => Finding::NotChecked(format!(
             "not checked: {name} does not answer short datagrams; start that member, check the \
              firewall, and run this command again"
         )),
-        Err(error) => Verdict::Warning(format!("not checked: cannot send to {name}: {error}")),
+        Err(error) => Finding::NotChecked(format!("not checked: cannot send to {name}: {error}")),
     }
 }
 
@@ -155,6 +216,7 @@ fn probe(
     let options =
         SocketOptions { connect: Some(address), ..SocketOptions::at(SocketAddr::new(any, 0)) };
     let (mut socket, mut datagram) = (network.bind(&options)?, vec![0; length]);
+    datagram[length - PROBE_END.len()..].copy_from_slice(PROBE_END);
     for attempt in 0..ATTEMPT_COUNT {
         let start = os::clock::now_mono();
         let header = DataHeader {
@@ -175,7 +237,7 @@ fn probe(
         }
         socket.send(&[Outgoing { to: None, datagrams: &[&datagram] }])?;
         while os::clock::now_mono() < start + ATTEMPT_TIMEOUT {
-            os::thread::sleep(Nanos::from_millis(2));
+            os::thread::sleep(POLL_INTERVAL);
             if socket.receive(1, &mut |_| {})? > 0 || socket.refused_datagrams() > 0 {
                 return Ok(true);
             }
