@@ -57,5 +57,5 @@ fn types_functions_and_traits_have_their_earlier_names() {
         services_directory: "",
         process_id: 7,
     };
-    assert_eq!(header(&Config::reference(), surroundings, Now::default()).pid, 7);
+    assert_eq!(header(&Config::aeron_defaults(), surroundings, Now::default()).pid, 7);
 }

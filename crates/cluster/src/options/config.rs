@@ -366,13 +366,6 @@ impl Config {
         Self::default()
     }
 
-    #[deprecated(note = "renamed to aeron_defaults")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn reference() -> Self {
-        Self::aeron_defaults()
-    }
-
     /// Short timeouts, for members at one site: a new leader is usually elected in less than a
     /// second.
     #[must_use]
