@@ -38,6 +38,9 @@ pub(crate) enum Check {
         /// docs/reference/aeron.md.
         #[arg(long)]
         table: bool,
+        /// Use this jar of Aeron 1.51 or later, and also run the tests that need such a release.
+        #[arg(long)]
+        jar: Option<std::path::PathBuf>,
         /// Run only tests whose names contain one of these.
         names: Vec<String>,
     },
@@ -125,8 +128,8 @@ pub(crate) fn run(check: &Check, command: &str) -> ExitCode {
         Check::Corrupt(it) => ("corrupt", programs::run(&simulation("corrupt"), &it.options)),
         Check::Model(it) => ("model", programs::run(&programs::MODEL, &it.options)),
         Check::Chaos(it) => ("chaos", programs::run(&programs::CHAOS, &it.options)),
-        Check::Interop { long, table, names } => {
-            ("interop", Ok(interop::run(*long, *table, names)))
+        Check::Interop { long, table, jar, names } => {
+            ("interop", Ok(interop::run(*long, *table, jar.as_deref(), names)))
         }
         Check::Clients { dev } => ("clients", Ok(clients::run(*dev))),
         Check::Instructions { store, names } => {

@@ -1,14 +1,19 @@
 //! `check interop`: runs the interoperability tests with Aeron, and reads their results.
 
+use std::path::Path;
+
 use crate::check::{NOT_RUN, Outcome, Verdict};
 use crate::programs::{INTEROP, run_lines};
 
 /// Runs the tests whose names contain one of `names`, or all. `long` includes tests that take
-/// minutes; `table` writes the table in docs/reference/aeron.md.
-pub(crate) fn run(long: bool, table: bool, names: &[String]) -> Outcome {
+/// minutes; `table` writes the table in docs/reference/aeron.md; `jar` is a later release of Aeron.
+pub(crate) fn run(long: bool, table: bool, jar: Option<&Path>, names: &[String]) -> Outcome {
     let flags = [(long, "--long"), (table, "--table")];
     let flags = flags.iter().filter(|flag| flag.0).map(|flag| flag.1.to_string());
-    let options: Vec<String> = names.iter().cloned().chain(flags).collect();
+    let mut options: Vec<String> = names.iter().cloned().chain(flags).collect();
+    if let Some(jar) = jar {
+        options.extend(["--jar".to_string(), jar.display().to_string()]);
+    }
     let mut results = Results::default();
     let code = run_lines(&INTEROP, &options, |line| {
         results.read(line);
@@ -80,10 +85,11 @@ mod tests {
     #[test]
     fn a_failure_names_the_tests_to_repeat() {
         let lines = ["test a ... ok in 1.0 s: x", "test b ... FAILED in 2.0 s: y"];
-        let result = outcome(&[&lines[..], &["1 passed, 1 failed in 3.0 s"]].concat(), false);
+        let result =
+            outcome(&[&lines[..], &["1 passed, 1 failed, 0 skipped in 3.0 s"]].concat(), false);
         assert_eq!(
             (result.verdict, &*result.text),
-            (Verdict::Failed, "1 passed, 1 failed in 3.0 s")
+            (Verdict::Failed, "1 passed, 1 failed, 0 skipped in 3.0 s")
         );
         assert_eq!(result.repeat.as_deref(), Some("cargo xtask check interop b"));
     }

@@ -147,8 +147,7 @@ final class ArchiveOperations {
             next[0]++;
             next[1] = header.position();
         });
-        try (Subscription subscription = archive.replay(
-            recording, start, AeronArchive.REPLAY_ALL_AND_STOP, "aeron:ipc", 7_777)) {
+        try (Subscription subscription = archive.replay(recording, start, end - start, "aeron:ipc", 7_777)) {
             while (next[1] < end) {
                 final int fragments = subscription.poll(assembler, 64);
                 if (fragments == 0) {
@@ -223,11 +222,13 @@ final class ArchiveOperations {
             archive.extendRecording(first, IPC, 4242, SourceLocation.LOCAL, true));
         attempt("extend an unknown recording", () ->
             archive.extendRecording(99, IPC, 1001, SourceLocation.LOCAL, true));
-        attempt("update channel", () -> archive.updateChannel(first, "aeron:ipc?alias=other"));
-        attempt("find by channel", () -> archive.listRecordingsForUri(0, 9, "alias=other", 1001,
+        Peer.later().ifPresent(later ->
+            attempt("update channel", () -> later.updateChannel(archive, first, IPC + "|alias=other")));
+        attempt("find by channel", () -> archive.listRecordingsForUri(0, 9, "term-length=64k", 1001,
             (controlSession, correlation, id, startTimestamp, stopTimestamp, startPosition, stopPosition,
             initialTerm, segmentLength, termLength, mtu, session, stream, strippedChannel,
-            originalChannel, source) -> System.out.println("OPERATION found " + id + " " + originalChannel)));
+            originalChannel, source) ->
+                System.out.println("OPERATION found " + id + " " + originalChannel.endsWith("|alias=other"))));
         // This comes last, because Aeron truncates the recording although it returns an error.
         attempt("truncate inside of a frame", () ->
             archive.truncateRecording(first, 3L * SEGMENT - 32 * 5));

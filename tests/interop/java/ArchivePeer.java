@@ -27,10 +27,11 @@ final class ArchivePeer {
             .archiveDir(new File(peer.text("archive-dir")))
             .threadingMode(ArchiveThreadingMode.SHARED)
             .segmentFileLength((int) peer.number("segment-length", 1 << 20))
-            .recordChecksum(Checksums.crc32())
-            .replayChecksum(Checksums.crc32())
             .controlChannel(peer.text("control"))
             .replicationChannel("aeron:udp?endpoint=localhost:0");
+        if (peer.text("checksums", "yes").equals("yes")) {
+            context.recordChecksum(Checksums.crc32()).replayChecksum(Checksums.crc32());
+        }
         if (!peer.text("events", "").isEmpty()) {
             context.recordingEventsEnabled(true).recordingEventsChannel(peer.text("events"));
         }
@@ -103,7 +104,7 @@ final class ArchivePeer {
             final long start = archive.getStartPosition(recording);
             final String channel = peer.text("replay-channel", "aeron:ipc");
             try (Subscription subscription = archive.replay(
-                recording, start, AeronArchive.REPLAY_ALL_AND_STOP, channel, 7_777)) {
+                recording, start, AeronArchive.NULL_LENGTH, channel, 7_777)) {
                 while (next[0] < count) {
                     final int fragments = subscription.poll(assembler, 64);
                     if (fragments == 0) {

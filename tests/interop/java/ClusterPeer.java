@@ -59,11 +59,9 @@ final class ClusterPeer implements EgressListener {
     }
 
     private static AeronCluster.Context patientContext() {
-        try {
-            return new AeronCluster.Context().newLeaderTimeoutNs(30_000_000_000L);
-        } catch (final NoSuchMethodError olderRelease) {
-            return new AeronCluster.Context();
-        }
+        final AeronCluster.Context context = new AeronCluster.Context();
+        Peer.later().ifPresent(later -> later.awaitNewLeader(context, 30_000_000_000L));
+        return context;
     }
 
     private void run(final Peer peer) {

@@ -7,6 +7,8 @@ import io.aeron.archive.client.AeronArchive;
 import io.aeron.cluster.ClusterBackup;
 import io.aeron.cluster.ConsensusModule;
 import io.aeron.cluster.NanosecondClusterClock;
+import io.aeron.cluster.codecs.BackupQueryDecoder;
+import io.aeron.cluster.codecs.HeartbeatRequestDecoder;
 import io.aeron.cluster.service.ClusteredServiceContainer;
 import io.aeron.driver.MediaDriver;
 import io.aeron.driver.ThreadingMode;
@@ -120,6 +122,9 @@ final class NodePeer {
         if (secret.length > 0) {
             context.authenticatorSupplier(new SimpleAuthenticator.Builder().principal(secret, secret)::newInstance);
         }
+        // By default, Aeron 1.47 allows only the first of these.
+        context.authorisationServiceSupplier(() -> (protocol, action, type, principal) ->
+            action == BackupQueryDecoder.TEMPLATE_ID || action == HeartbeatRequestDecoder.TEMPLATE_ID);
         if (peer.text("time-unit", "").equals("nanoseconds")) {
             context.clusterClock(new NanosecondClusterClock());
         }

@@ -1,6 +1,9 @@
+import io.aeron.archive.client.AeronArchive;
+import io.aeron.cluster.client.AeronCluster;
 import java.io.IOException;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Optional;
 
 /**
  * Runs Aeron in the interoperability tests. The first argument is the role of the process, the
@@ -9,6 +12,27 @@ import java.util.Map;
  */
 public final class Peer {
     private final Map<String, String> options = new HashMap<>();
+
+    /** The calls that only later releases of Aeron have. */
+    interface Later {
+        /** Reads a recording from its start. Prints LIVE once it reads the live stream instead. */
+        void persistent(Peer peer);
+
+        void updateChannel(AeronArchive archive, long recording, String channel);
+
+        void awaitNewLeader(AeronCluster.Context context, long timeoutNs);
+    }
+
+    /** Is empty unless the folder {@code later} was compiled, with a jar that the user has named. */
+    static Optional<Later> later() {
+        try {
+            return Optional.of((Later) Class.forName("LaterRelease").getDeclaredConstructor().newInstance());
+        } catch (final ClassNotFoundException notCompiled) {
+            return Optional.empty();
+        } catch (final ReflectiveOperationException failure) {
+            throw new IllegalStateException(failure);
+        }
+    }
 
     private Peer(final String[] arguments) {
         for (int i = 1; i < arguments.length; i++) {
@@ -76,6 +100,8 @@ public final class Peer {
     public static void main(final String[] arguments) {
         final Peer peer = new Peer(arguments);
         peer.startWatchdog();
+        // Aeron 1.47 has response channels only with this property.
+        System.setProperty("aeron.enable.experimental.features", "true");
         try {
             switch (arguments[0]) {
                 case "driver" -> TransportPeer.driver(peer);
@@ -92,7 +118,7 @@ public final class Peer {
                 case "replicate" -> ArchiveOperations.replicate(peer);
                 case "source" -> ArchiveOperations.source(peer);
                 case "secured" -> ArchiveOperations.secured(peer);
-                case "persistent" -> RecordedStreams.persistent(peer);
+                case "persistent" -> later().orElseThrow().persistent(peer);
                 case "recording-events" -> RecordedStreams.events(peer);
                 case "credentials" -> ClusterRequests.credentials(peer);
                 case "heartbeat" -> ClusterRequests.heartbeat(peer);

@@ -1,55 +1,18 @@
 import io.aeron.Aeron;
 import io.aeron.Subscription;
-import io.aeron.archive.client.AeronArchive;
-import io.aeron.archive.client.PersistentSubscription;
 import io.aeron.archive.client.RecordingEventsAdapter;
 import io.aeron.archive.client.RecordingEventsListener;
 import io.aeron.driver.MediaDriver;
-import io.aeron.logbuffer.FragmentHandler;
 import org.agrona.concurrent.IdleStrategy;
 import org.agrona.concurrent.SleepingMillisIdleStrategy;
 
-/** Aeron's persistent subscription and its reader of recording events, each with its own driver. */
+/** Aeron's reader of recording events, with its own driver. */
 final class RecordedStreams {
     private static final IdleStrategy IDLE = new SleepingMillisIdleStrategy(1);
     /** The default stream of recording events. */
     private static final int EVENTS_STREAM = 30;
 
     private RecordedStreams() {
-    }
-
-    /** Reads a recording from its start. Prints LIVE once it reads the live stream instead. */
-    static void persistent(final Peer peer) {
-        final Content content = peer.content();
-        final long[] next = {0};
-        final FragmentHandler checker =
-            (buffer, offset, length, header) -> content.check(next[0]++, buffer, offset, length);
-        final int stream = (int) peer.number("stream");
-        try (MediaDriver driver = MediaDriver.launch(TransportPeer.driverContext(peer));
-            Aeron aeron = TransportPeer.connect(peer);
-            PersistentSubscription subscription = PersistentSubscription.create(new PersistentSubscription.Context()
-                .aeron(aeron)
-                .recordingId(peer.number("recording"))
-                .startPosition(PersistentSubscription.FROM_START)
-                .liveChannel(peer.text("live"))
-                .liveStreamId(stream)
-                .replayChannel(peer.text("response"))
-                .replayStreamId(stream + 1)
-                .aeronArchiveContext(new AeronArchive.Context()
-                    .controlRequestChannel(peer.text("control"))
-                    .controlResponseChannel(peer.text("response"))))) {
-            boolean wasLive = false;
-            while (next[0] < peer.number("count")) {
-                IDLE.idle(subscription.poll(checker, 64));
-                if (subscription.hasFailed()) {
-                    throw new IllegalStateException(subscription.failureReason());
-                }
-                if (!wasLive && subscription.isLive()) {
-                    wasLive = true;
-                    System.out.println("LIVE after " + next[0]);
-                }
-            }
-        }
     }
 
     /** Prints READY once it is connected to the archive, then the events until a recording stops. */

@@ -3,6 +3,7 @@ import io.aeron.ErrorCode;
 import io.aeron.Image;
 import io.aeron.Publication;
 import io.aeron.Subscription;
+import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
@@ -49,7 +50,7 @@ final class TransportFeedback {
     }
 
     /** A subscriber rejects its image. Prints the reason that the publisher receives. */
-    static void reject(final Peer peer) {
+    static void reject(final Peer peer) throws ReflectiveOperationException {
         final CompletableFuture<String> reason = new CompletableFuture<>();
         final Aeron.Context context = new Aeron.Context()
             .aeronDirectoryName(peer.text("dir"))
@@ -60,7 +61,10 @@ final class TransportFeedback {
             final Subscription subscription = aeron.addSubscription(peer.text("channel"), 1);
             final Publication publication = aeron.addPublication(peer.text("channel"), 1);
             await(() -> subscription.isConnected() && publication.isConnected());
-            subscription.imageAtIndex(0).reject(peer.text("reason"));
+            // The method is public only in later releases.
+            final Method reject = Image.class.getDeclaredMethod("reject", String.class);
+            reject.setAccessible(true);
+            reject.invoke(subscription.imageAtIndex(0), peer.text("reason"));
             System.out.println("REASON " + reason.join());
             await(() -> !publication.isConnected());
         }

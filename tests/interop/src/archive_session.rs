@@ -7,7 +7,7 @@ use coracle::archive::checksum::Checksum;
 use coracle::archive::{self, AllowAll, Authenticator};
 use coracle::archive_client::{
     self, ArchiveClient, Credentials, FromAnswer, NoCredentials, Recording, RecordingSignal,
-    ReplayLength, ReplayParameters, Request, RequestError,
+    ReplayParameters, Request, RequestError,
 };
 use coracle::os::thread::AgentThread;
 use coracle::prelude::*;
@@ -51,7 +51,9 @@ impl Node {
         control: &str,
         authenticator: Box<dyn Authenticator>,
     ) -> Result<Self, String> {
-        let config = archive::Config::default();
+        // The checksum of Aeron's archive in these tests.
+        let mut config = archive::Config::default();
+        config.storage.record_checksum = Some(Checksum::Crc32);
         Self::start_with(driver_directory, archive, control, config, authenticator)
     }
 
@@ -70,8 +72,6 @@ impl Node {
         let driver = coracle_side::start_driver(driver_directory, loss)?;
         config.storage.directory = archive.to_path_buf();
         config.storage.segment_file_length = 1 << 20;
-        config.storage.record_checksum = Some(Checksum::Crc32);
-        config.storage.replay_checksum = Some(Checksum::Crc32);
         config.control.channel = control.to_string();
         config.control.replication_channel = "aeron:udp?endpoint=127.0.0.1:0".to_string();
         // 8 is the seed of the archive's random numbers.
@@ -284,8 +284,7 @@ impl Session {
         channel: &str,
         (content, count): (Content, u64),
     ) -> Result<(), String> {
-        let parameters =
-            ReplayParameters { length: ReplayLength::UntilNow, ..ReplayParameters::default() };
+        let parameters = ReplayParameters::default();
         let stream = unused_replay_stream();
         let mut verifier = Verifier::add_on(&self.client, channel, stream, content)?;
         let request = self.archive.replay(recording, channel, stream, &parameters);
@@ -309,8 +308,7 @@ impl Session {
         let stream = unused_replay_stream();
         let verifier = Verifier::add_on(&self.client, CHANNEL, stream, content)?;
         let mut verifier = verifier.expecting_from(first);
-        let parameters =
-            ReplayParameters { length: ReplayLength::UntilNow, ..ReplayParameters::default() };
+        let parameters = ReplayParameters::default();
         let request = self.archive.replay(recording, CHANNEL, stream, &parameters);
         self.wait(request)?;
         let deadline = Deadline::new();

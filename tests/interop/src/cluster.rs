@@ -16,12 +16,12 @@ pub(crate) const TESTS: &[Test] = &[
     test(
         "aeron_client_keeps_its_session_when_coracle_leader_is_killed",
         &[(Interface::ClusterClient, AeronWithCoracle)],
-        |context| aeron_client_on_coracle_cluster(context, (CONTENT, 10_000), 1, Knows::Follower),
+        |context| aeron_client_on_coracle_cluster(context, (CONTENT, 10_000), 1),
     ),
     test(
         "aeron_client_sends_100_000_messages_across_three_leader_kills",
         &[(Interface::ClusterClient, AeronWithCoracle)],
-        |context| aeron_client_on_coracle_cluster(context, (SHORT, 100_000), 3, Knows::Follower),
+        |context| aeron_client_on_coracle_cluster(context, (SHORT, 100_000), 3),
     ),
     test(
         "coracle_client_is_redirected_and_served_by_aeron_cluster",
@@ -55,14 +55,6 @@ pub(crate) const CONTENT: Content = Content { seed: 41, minimum: 0, maximum: 3_0
 /// Messages of one frame.
 const SHORT: Content = Content { seed: 42, minimum: 0, maximum: 500 };
 
-/// The endpoints with which a client starts.
-#[derive(Clone, Copy)]
-pub(crate) enum Knows {
-    /// Only that of a follower, which must redirect the client to the leader.
-    Follower,
-    AllMembers,
-}
-
 /// Starts Aeron's cluster client, whose `driver` is `own` or `running`. It connects to `endpoints`.
 /// The client sends `count` messages. Meanwhile it prints `marks` lines that begin with MARK. At
 /// each of these lines the test kills the leader.
@@ -92,22 +84,22 @@ pub(crate) fn aeron_client_on_coracle_cluster(
     context: &TestContext,
     (content, count): (Content, u64),
     kills: usize,
-    knows: Knows,
 ) -> Result<String, String> {
-    aeron_client_on((context, &Plan::new(&context.work, 3), "own"), (content, count), kills, knows)
+    aeron_client_on((context, &Plan::new(&context.work, 3), "own"), (content, count), kills)
 }
 
 pub(crate) fn aeron_client_on(
     (context, plan, driver): (&TestContext, &Plan, &str),
     (content, count): (Content, u64),
     kills: usize,
-    knows: Knows,
 ) -> Result<String, String> {
     let mut nodes = plan.start_all(context, &[Side::Coracle; 3])?;
     let leader = members::wait_for_leader(&nodes)?;
-    let endpoints = match knows {
-        Knows::Follower => plan.endpoints([(leader + 1) % plan.count()]),
-        Knows::AllMembers => plan.endpoints(0..plan.count()),
+    // After a redirect to a member that it was not given, a client of Aeron 1.47 waits for a
+    // publication that it has closed.
+    let endpoints = match context.java.is_later {
+        true => plan.endpoints([(leader + 1) % plan.count()]),
+        false => plan.endpoints(0..plan.count()),
     };
     let mut client = start_aeron_client(context, (driver, endpoints), (content, count), kills)?;
     let session = client.expect("SESSION")?;

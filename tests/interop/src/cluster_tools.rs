@@ -22,6 +22,12 @@ pub(crate) const TESTS: &[Test] = &[
         aeron_tools_on_coracle_member,
     ),
     test(
+        "aeron_tool_validates_recording_log_of_coracle_member",
+        &[(Interface::ClusterTools, AeronWithCoracle)],
+        aeron_tool_validates,
+    )
+    .with_later_aeron(),
+    test(
         "aeron_tool_changes_files_of_coracle_member",
         &[(Interface::ClusterTools, AeronWithCoracle), (Interface::Snapshots, CoracleWithAeron)],
         aeron_tool_changes_files,
@@ -93,7 +99,10 @@ fn other_tool_controls_cluster(context: &TestContext, side: Side) -> Result<Stri
         }
     }
     let follower = nodes.get((leader + 1) % 3).ok_or("no such member")?;
-    if let Ok(output) = command(context, side, follower, "snapshot") {
+    // The tool of Aeron 1.47 ends with exit code 0 even then.
+    if let Ok(output) = command(context, side, follower, "snapshot")
+        && !output.contains("Current node is not the leader")
+    {
         return Err(format!("a follower accepted the snapshot request: {output}"));
     }
     command(context, side, leader_node, "snapshot")?;
@@ -122,8 +131,6 @@ fn other_tool_controls_cluster(context: &TestContext, side: Side) -> Result<Stri
 }
 
 /// Lets Aeron's tool request a snapshot from a running Coracle member, and read the member's files.
-/// Then purges the snapshot's recording, and lets the tool ask the member to validate
-/// recording.log.
 fn aeron_tools_on_coracle_member(context: &TestContext) -> Result<String, String> {
     const COUNT: u64 = 50;
     let plan = Plan::new(&context.work, 1);
@@ -172,9 +179,22 @@ fn aeron_tools_on_coracle_member(context: &TestContext) -> Result<String, String
         ));
     }
     session.close();
-    // Purges the recording of the consensus module's snapshot, which is the last entry of
-    // recording.log. `validate-recording-log` asks the member to compare recording.log with its
-    // archive. The member must then mark this entry as invalid.
+    nodes.into_iter().try_for_each(Member::finish)?;
+    // The commands in `expected`, and `recovery-plan`.
+    let commands = expected.len() + 1;
+    Ok(format!("{commands} commands after the snapshot, {entry_count} entries of recording.log"))
+}
+
+/// Purges the recording of the consensus module's snapshot, which is the last entry of
+/// recording.log. `validate-recording-log` asks the member to compare recording.log with its
+/// archive. The member must then mark this entry as invalid.
+fn aeron_tool_validates(context: &TestContext) -> Result<String, String> {
+    let nodes = Plan::new(&context.work, 1).start_all(context, &[Side::Coracle])?;
+    members::wait_for_leader(&nodes)?;
+    let node = nodes.first().ok_or("no member")?;
+    aeron_tool(context, node, "snapshot")?;
+    let has_snapshot = || node.counter(counter::SNAPSHOTS) == Some(1) && node.is_in_service();
+    members::wait_for(&nodes, "a snapshot", has_snapshot)?;
     let mut archive =
         crate::archive_session::Session::connect(node.driver_directory(), "aeron:ipc")?;
     let request = archive.archive.purge_recording(2);
@@ -187,11 +207,7 @@ fn aeron_tools_on_coracle_member(context: &TestContext) -> Result<String, String
         deadline.pause("the purged snapshot to be marked as invalid")?;
     }
     nodes.into_iter().try_for_each(Member::finish)?;
-    // The commands in `expected`, `recovery-plan` and `validate-recording-log`.
-    Ok(format!(
-        "{} commands after the snapshot, {entry_count} entries of recording.log",
-        expected.len() + 2
-    ))
+    Ok("the purged snapshot is invalid".to_string())
 }
 
 /// The recovery plan that Aeron's tool prints for a member with one service. For this command the
@@ -241,9 +257,11 @@ fn aeron_tool_changes_files(context: &TestContext) -> Result<String, String> {
     run("describe", &["CONSENSUS_MODULE", "CONTAINER"])?;
     run("errors", &[])?;
     run("recording-log", &["isValid=true"])?;
-    // The command fails if the entries are already in order.
-    if let Ok(output) = run("sort-recording-log", &[]) {
-        return Err(format!("recording.log was not sorted: {output}"));
+    // The command changes nothing if the entries are in order. Its exit code depends on the release.
+    let unsorted = std::fs::read(cluster.join("recording.log")).map_err(|it| it.to_string())?;
+    let output = run("sort-recording-log", &[]);
+    if std::fs::read(cluster.join("recording.log")).ok() != Some(unsorted) {
+        return Err(format!("recording.log was not sorted: {output:?}"));
     }
     run("invalidate-latest-snapshot", &[])?;
     run("recording-log", &["isValid=false"])?;

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use coracle::os;
 
 use crate::archive::path_text;
-use crate::cluster::{CONTENT, Knows, aeron_client_on};
+use crate::cluster::{CONTENT, aeron_client_on};
 use crate::cluster_session::Session;
 use crate::members::{self, ALL_PARTS, Member, Plan, Side};
 use crate::table::{AeronWithCoracle, Interface};
@@ -38,8 +38,7 @@ fn aeron_client(context: &TestContext) -> Result<String, String> {
     os::process::bind_to_parent(command.arg(context.work.join("client")).stderr(Stdio::null()));
     let mut driver: Child = command.spawn().map_err(|error| error.to_string())?;
     let plan = Plan::new(&context.work, 3).with("keys", &keys);
-    let result =
-        aeron_client_on((context, &plan, "running"), (CONTENT, 10_000), 1, Knows::Follower);
+    let result = aeron_client_on((context, &plan, "running"), (CONTENT, 10_000), 1);
     let _ = driver.kill().and_then(|()| driver.wait());
     result
 }

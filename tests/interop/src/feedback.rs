@@ -24,7 +24,8 @@ pub(crate) const TESTS: &[Test] = &[
     }),
     test("coracle_ipc_responses_on_aeron_driver", &[(Responses, CoracleWithAeron)], |context| {
         responses(context, (Aeron, Aeron))
-    }),
+    })
+    .with_later_aeron(),
     test("aeron_responses_on_coracle_driver", &[(Responses, AeronWithCoracle)], aeron_responses),
     test("coracle_rejects_image_of_aeron", &[(Rejections, CoracleWithAeron)], |context| {
         rejection(context, (Coracle, Aeron))
@@ -36,7 +37,8 @@ pub(crate) const TESTS: &[Test] = &[
         "coracle_rejects_ipc_image_on_aeron_driver",
         &[(Rejections, CoracleWithAeron)],
         |context| rejection(context, (Aeron, Aeron)),
-    ),
+    )
+    .with_later_aeron(),
     test(
         "aeron_rejects_images_on_coracle_driver",
         &[(Rejections, AeronWithCoracle)],

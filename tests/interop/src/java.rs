@@ -7,8 +7,8 @@ use coracle::os;
 
 use crate::peer::{Peer, output_of};
 
-/// The Aeron release that the tests use, unless they name another one.
-pub(crate) const VERSION: &str = "1.51.0";
+/// The Aeron release that the tests download and use, unless they or the user name another one.
+pub(crate) const VERSION: &str = "1.47.4";
 
 /// Options of `java` that let Aeron use private classes and methods of three packages. Aeron needs
 /// them; the last one only in older releases.
@@ -34,19 +34,34 @@ pub(crate) enum Unready {
 pub(crate) struct Java {
     /// The Aeron jar, and the compiled classes of `tests/interop/java`.
     pub(crate) class_path: String,
+    /// Whether the jar is a later release that the user has named. The class path then has the
+    /// classes of `tests/interop/java/later` too.
+    pub(crate) is_later: bool,
 }
 
 impl Java {
-    /// Finds or downloads the jar, and compiles the classes of `tests/interop/java` into `work`.
+    /// Finds or downloads the jar, unless the user has named a `later` one, and compiles the classes
+    /// of `tests/interop/java` into `work`.
     ///
     /// # Errors
     /// A program or the jar is missing on this machine, or a class does not compile.
-    pub(crate) fn prepare(work: &Path) -> Result<Self, Unready> {
-        let jar = find_jar(VERSION).map_err(Unready::Lacking)?;
+    pub(crate) fn prepare(work: &Path, later: Option<&Path>) -> Result<Self, Unready> {
+        let jar = match later {
+            Some(jar) if jar.is_file() => jar.to_path_buf(),
+            Some(jar) => return Err(Unready::Broken(format!("{}: no such jar", jar.display()))),
+            None => find_jar(VERSION).map_err(Unready::Lacking)?,
+        };
         let classes = work.join("classes");
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("java");
         compile(&sources, &classes, &jar).map_err(Unready::Broken)?;
-        Ok(Self { class_path: format!("{}:{}", path_text(&jar), path_text(&classes)) })
+        let class_path = format!("{}:{}", path_text(&jar), path_text(&classes));
+        let java = Self { class_path, is_later: later.is_some() };
+        if !java.is_later {
+            return Ok(java);
+        }
+        java.with_sources(&sources.join("later"), &work.join("later-classes")).map_err(|cause| {
+            Unready::Broken(format!("{} is not Aeron 1.51 or later: {cause}", jar.display()))
+        })
     }
 
     /// Compiles the Java files in `sources` into `classes`, and adds those to the class path.
@@ -55,14 +70,14 @@ impl Java {
     /// A class does not compile.
     pub(crate) fn with_sources(&self, sources: &Path, classes: &Path) -> Result<Self, String> {
         compile(sources, classes, Path::new(&self.class_path))?;
-        Ok(Self { class_path: format!("{}:{}", self.class_path, path_text(classes)) })
+        Ok(Self { class_path: format!("{}:{}", self.class_path, path_text(classes)), ..*self })
     }
 
-    /// The same classes with another jar of Aeron. A role fails if it calls a method that this jar
-    /// lacks.
+    /// The classes of `tests/interop/java` with an older jar of Aeron. A role fails if it calls a
+    /// method that this jar lacks.
     pub(crate) fn with_jar(&self, jar: &Path) -> Self {
-        let (_, classes) = self.class_path.split_once(':').unwrap_or_default();
-        Self { class_path: format!("{}:{classes}", path_text(jar)) }
+        let classes = self.class_path.split(':').nth(1).unwrap_or_default();
+        Self { class_path: format!("{}:{classes}", path_text(jar)), is_later: false }
     }
 
     /// The command `java` with the options that Aeron needs. The Java process ends when this
@@ -128,7 +143,8 @@ fn compile(sources: &Path, classes: &Path, jar: &Path) -> Result<(), String> {
     std::fs::create_dir_all(classes).map_err(|error| error.to_string())?;
     let listed = std::fs::read_dir(sources).map_err(|error| error.to_string())?;
     let mut arguments = vec!["-d".into(), path_text(classes), "-cp".into(), path_text(jar)];
-    arguments.extend(listed.flatten().map(|entry| path_text(&entry.path())));
+    let files = listed.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
+    arguments.extend(files.map(|path| path_text(&path)));
     output_of("javac", &arguments.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
 }
 

@@ -1,8 +1,8 @@
 //! Layer 8 of ARCHITECTURE.md: interoperability tests with Aeron. Each interface has tests in which
 //! Coracle uses Aeron, and tests in which Aeron uses Coracle.
 //!
-//! `cargo xtask check interop [--long] [--table] [NAME]` runs them. They need Java and the Aeron
-//! jar; if these are missing, the run reports that, and no test counts as passed.
+//! `cargo xtask check interop [--long] [--table] [--jar FILE] [NAME]` runs them. They need Java and
+//! the Aeron jar; if these are missing, the run reports that, and no test counts as passed.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::print_stdout)] // A test runner reports on its standard output.
@@ -68,6 +68,8 @@ struct Test {
     /// Whether the test takes minutes. Such a test runs only with `--long`, or if an argument names
     /// it.
     is_long: bool,
+    /// Whether the test uses what [`java::VERSION`] lacks. Such a test runs only with `--jar`.
+    needs_later_aeron: bool,
     /// Fails, with the cause, if this machine lacks something that the test needs besides Java.
     requirement: fn() -> Result<(), String>,
     run: fn(&TestContext) -> Result<String, String>,
@@ -78,9 +80,17 @@ impl Test {
         Self { requirement, ..self }
     }
 
+    const fn with_later_aeron(self) -> Self {
+        Self { needs_later_aeron: true, ..self }
+    }
+
     /// Reports a test that cannot run, which then has neither passed nor failed.
-    fn can_run(&self) -> bool {
-        let result = (self.requirement)();
+    fn can_run(&self, java: &Java) -> bool {
+        let result = if self.needs_later_aeron && !java.is_later {
+            Err(format!("Aeron {} lacks the feature: name a later jar with --jar", java::VERSION))
+        } else {
+            (self.requirement)()
+        };
         result.inspect_err(|cause| println!("test {} ... not run: {cause}", self.name)).is_ok()
     }
 }
@@ -91,7 +101,7 @@ const fn test(
     covers: &'static [Cell],
     run: fn(&TestContext) -> Result<String, String>,
 ) -> Test {
-    Test { name, covers, is_long: false, requirement: || Ok(()), run }
+    Test { name, covers, is_long: false, needs_later_aeron: false, requirement: || Ok(()), run }
 }
 
 /// Creates a test that takes minutes: see [`Test::is_long`].
@@ -127,18 +137,21 @@ struct Arguments {
     /// Whether to write the table in docs/reference/aeron.md. This runs all tests, also the long
     /// ones.
     writes_table: bool,
+    /// The jar of a later release of Aeron, to use in place of [`java::VERSION`].
+    jar: Option<PathBuf>,
     /// Parts of test names. If there are any, the program runs only the matching tests, also long
     /// ones.
     names: Vec<String>,
 }
 
 impl Arguments {
-    fn parse(words: impl Iterator<Item = String>) -> Self {
+    fn parse(mut words: impl Iterator<Item = String>) -> Self {
         let mut arguments = Self::default();
-        for word in words {
+        while let Some(word) = words.next() {
             match word.as_str() {
                 "--long" => arguments.is_long = true,
                 "--table" => arguments.writes_table = true,
+                "--jar" => arguments.jar = Some(words.next().unwrap_or_default().into()),
                 _ => arguments.names.push(word),
             }
         }
@@ -162,8 +175,8 @@ fn main() -> ExitCode {
         return namespace::run(words);
     }
     let arguments = Arguments::parse(words);
-    if arguments.writes_table && !arguments.names.is_empty() {
-        println!("interop: --table runs all tests: remove the names");
+    if arguments.writes_table && (!arguments.names.is_empty() || arguments.jar.is_some()) {
+        println!("interop: --table runs all tests with Aeron {}: name nothing", java::VERSION);
         return ExitCode::FAILURE;
     }
     // The directories of drivers belong in shared memory, if the host has it.
@@ -177,7 +190,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &Arguments, work: &Path) -> ExitCode {
     let mut tests: Vec<&Test> = all().filter(|test| arguments.includes(test)).collect();
-    let java = match Java::prepare(work) {
+    let java = match Java::prepare(work, arguments.jar.as_deref()) {
         Ok(java) => java,
         Err(Unready::Lacking(cause)) => {
             println!("interop: skipped, nothing was tested: {cause}");
@@ -190,7 +203,8 @@ fn run(arguments: &Arguments, work: &Path) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    tests.retain(|test| test.can_run());
+    let selected = tests.len();
+    tests.retain(|test| test.can_run(&java));
     let started = clock::now().mono;
     let mut passed = Vec::new();
     for test in &tests {
@@ -213,7 +227,8 @@ fn run(arguments: &Arguments, work: &Path) -> ExitCode {
     }
     let failed = tests.len() - passed.len();
     let took = seconds(clock::now().mono - started);
-    println!("{} passed, {failed} failed in {took}", passed.len());
+    let skipped = selected - tests.len();
+    println!("{} passed, {failed} failed, {skipped} skipped in {took}", passed.len());
     let not_run = all().filter(|test| !arguments.includes(test)).count();
     if not_run > 0 && arguments.names.is_empty() {
         println!("{not_run} long tests were not run: run them with --long");

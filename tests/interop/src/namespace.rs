@@ -68,7 +68,7 @@ pub(crate) fn enter(
 /// The `main` function in the namespaces. The arguments are the class path and the working
 /// directory, which has the name of the test.
 pub(crate) fn run(mut arguments: impl Iterator<Item = String>) -> ExitCode {
-    let java = Java { class_path: arguments.next().unwrap_or_default() };
+    let java = Java { class_path: arguments.next().unwrap_or_default(), is_later: false };
     let work = PathBuf::from(arguments.next().unwrap_or_default());
     let test = NAMESPACE_TESTS.iter().find(|test| work.ends_with(Path::new(test.name)));
     let test = test.ok_or_else(|| format!("{}: no test has this name", work.display()));

@@ -23,10 +23,7 @@ pub(crate) const TESTS: &[Test] = &[
     })
     .needs(has_jar),
     test("older_client_keeps_its_session_when_coracle_leader_is_killed", OLDER_CLIENT, |context| {
-        // After a redirect to a member that it was not given, this client waits for a publication
-        // that it has closed.
-        let (messages, knows) = ((cluster::CONTENT, 10_000), cluster::Knows::AllMembers);
-        cluster::aeron_client_on_coracle_cluster(&older(context)?, messages, 1, knows)
+        cluster::aeron_client_on_coracle_cluster(&older(context)?, (cluster::CONTENT, 10_000), 1)
     })
     .needs(has_jar),
     test(

@@ -2,11 +2,13 @@
 //! Aeron's. Each client must get the same results from Coracle's archive as from Aeron's.
 //! `java/ArchiveOperations.java` sends the same requests in the same order.
 
+use coracle::archive::{self, AllowAll};
 use coracle::archive_client::{ArchiveErrorCode, SourceLocation};
 use coracle::archive_client::{FromAnswer, Recording, RecordingSignal, Request, RequestError};
 use coracle::prelude::*;
 
-use crate::archive::{AeronArchiveClient, IPC, path_text, start_aeron_archive};
+use crate::archive::{AeronArchiveClient, IPC, RECORDED_IPC, path_text};
+use crate::archive::{start_aeron_archive, start_aeron_archive_with};
 use crate::archive_session::{Node, Session};
 use crate::content::Content;
 use crate::coracle_side::{Deadline, Publisher, STREAM};
@@ -31,7 +33,7 @@ pub(crate) const TESTS: &[Test] = &[
             };
             let lines = run_aeron_client(&client)?;
             node.close()?;
-            compare(&expected, &lines)
+            compare(context, expected, lines)
         },
     ),
     test(
@@ -42,14 +44,20 @@ pub(crate) const TESTS: &[Test] = &[
             let (driver_directory, archive) =
                 (context.work.join("ours"), context.work.join("our-archive"));
             let node = Node::start(&driver_directory, &archive, &control)?;
-            let expected = Script::run(Session::connect(&driver_directory, IPC)?, &control)?;
+            let expected =
+                Script::run(context, Session::connect(&driver_directory, IPC)?, &control)?;
             node.close()?;
             let (aeron_node, driver_directory) =
                 start_aeron_archive(context, &context.work.join("archive"), &control)?;
-            let lines = Script::run(Session::connect(&driver_directory, IPC)?, &control)?;
+            let lines = Script::run(context, Session::connect(&driver_directory, IPC)?, &control)?;
             aeron_node.finish()?;
-            compare(&expected, &lines)
+            compare(context, expected, lines)
         },
+    ),
+    test(
+        "archives_with_their_defaults_take_turns_in_one_directory",
+        &[(Interface::ArchiveFiles, CoracleWithAeron), (Interface::ArchiveFiles, AeronWithCoracle)],
+        take_turns,
     ),
 ];
 
@@ -73,6 +81,38 @@ fn aeron_client_on_aeron_archive(context: &TestContext) -> Result<Vec<String>, S
     Ok(lines)
 }
 
+/// Coracle has checksums and Aeron has none. Aeron changes what Coracle has recorded, at once and
+/// without a trace in the `.sum` files. Each side must replay all that the other has left.
+fn take_turns(context: &TestContext) -> Result<String, String> {
+    let (files, control) = (context.work.join("archive"), Channel::udp().uri());
+    let in_coracle = |turn: fn(&mut Script) -> Result<(), String>| {
+        let (directory, config) = (context.work.join("ours"), archive::Config::default());
+        let node = Node::start_with(&directory, &files, &control, config, Box::new(AllowAll))?;
+        turn(&mut Script::new(context, Session::connect(&directory, IPC)?, &control))?;
+        node.close()
+    };
+    in_coracle(|it| {
+        it.record(RECORDED_IPC, 0..1_500)?;
+        it.record(RECORDED_IPC, 0..1_050).map(drop)
+    })?;
+    let options = [("checksums", "no".to_string())];
+    let (aeron, directory) = start_aeron_archive_with(context, &files, &control, &options)?;
+    let mut script = Script::new(context, Session::connect(&directory, IPC)?, &control);
+    script.verify_to(0, 1_500)?;
+    script.truncate("truncate", 0, SEGMENT + 4_096)?;
+    script.extend(0, SEGMENT + 4_096, 1_028..1_200)?;
+    script.truncate("truncate", 1, SEGMENT)?;
+    script.wait_for_deletion(1)?;
+    let channel = script.continuing_channel(1, SEGMENT)?;
+    let source = script.record(&channel, 1_024..1_100)?;
+    let request = script.session.archive.migrate_segments(source, 1);
+    script.session.wait(request)?;
+    drop(script);
+    aeron.finish()?;
+    in_coracle(|it| it.verify_to(0, 1_200).and_then(|()| it.verify_to(1, 1_100)))?;
+    Ok("truncated, extended and migrated by Aeron, and replayed whole".to_string())
+}
+
 /// Runs the requests with Aeron's client; returns a line for each result.
 fn run_aeron_client(client: &AeronArchiveClient<'_>) -> Result<Vec<String>, String> {
     let options = [
@@ -86,7 +126,17 @@ fn run_aeron_client(client: &AeronArchiveClient<'_>) -> Result<Vec<String>, Stri
 }
 
 /// Checks that both archives gave the same results; returns a summary.
-fn compare(expected: &[String], found: &[String]) -> Result<String, String> {
+fn compare(
+    context: &TestContext,
+    mut expected: Vec<String>,
+    mut found: Vec<String>,
+) -> Result<String, String> {
+    if !context.java.is_later {
+        // Aeron 1.47 has no code for an invalid position.
+        let [own, generic] = [ArchiveErrorCode::InvalidPosition, ArchiveErrorCode::Generic]
+            .map(|it| format!(" error {}", it.code()));
+        expected.iter_mut().chain(&mut found).for_each(|it| *it = it.replace(&own, &generic));
+    }
     let differs = (0..expected.len()).find(|&at| expected.get(at) != found.get(at));
     if let Some(at) = differs {
         let (result, expected_result) = (found.get(at), &expected[at]);
@@ -107,12 +157,19 @@ struct Script {
     session: Session,
     /// Control channel of the archive, for a request to replicate.
     control: String,
+    /// Whether the release of Aeron can update the channel of a recording.
+    updates_channel: bool,
     lines: Vec<String>,
 }
 
 impl Script {
-    fn run(session: Session, control: &str) -> Result<Vec<String>, String> {
-        let mut script = Self { session, control: control.to_string(), lines: Vec::new() };
+    fn new(context: &TestContext, session: Session, control: &str) -> Self {
+        let (control, updates_channel) = (control.to_string(), context.java.is_later);
+        Self { session, control, updates_channel, lines: Vec::new() }
+    }
+
+    fn run(context: &TestContext, session: Session, control: &str) -> Result<Vec<String>, String> {
+        let mut script = Self::new(context, session, control);
         let first = script.segments()?;
         let second = script.migration(first)?;
         script.refusals(first, second)?;
@@ -159,6 +216,12 @@ impl Script {
         let end = self.session.verify(recording, (CONTENT, first))?;
         self.lines.push(format!("verified {first} to {end}"));
         Ok(())
+    }
+
+    /// Checks that a recording has exactly the messages below `end`.
+    fn verify_to(&mut self, recording: i64, end: u64) -> Result<(), String> {
+        let found = self.session.verify(recording, (CONTENT, 0))?;
+        (found == end).then_some(()).ok_or_else(|| format!("recording {recording} ends at {found}"))
     }
 
     fn detach(&mut self, name: &str, recording: i64, position: i64) -> Result<(), String> {
@@ -245,7 +308,7 @@ impl Script {
 
     /// Sends requests that the archive refuses. The recording `second` has been purged, and there
     /// never were recordings with the ids 98 and 99. Also updates the channel of the recording
-    /// `first`, and finds this recording by its new channel.
+    /// `first`, and finds this recording by its channel.
     fn refusals(&mut self, first: i64, second: i64) -> Result<(), String> {
         let local = SourceLocation::Local;
         let channel = "aeron:ipc?term-length=64k";
@@ -271,12 +334,15 @@ impl Script {
         self.attempt("extend with another stream", request, |_| 0)?;
         let request = self.session.archive.extend_recording(99, channel, STREAM, local, true);
         self.attempt("extend an unknown recording", request, |_| 0)?;
-        let request = self.session.archive.update_channel(first, "aeron:ipc?alias=other");
-        self.attempt("update channel", request, |()| 0)?;
-        let request = self.session.archive.list_recordings_for_uri(0, 9, "alias=other", STREAM);
+        if self.updates_channel {
+            let request =
+                self.session.archive.update_channel(first, &format!("{channel}|alias=other"));
+            self.attempt("update channel", request, |()| 0)?;
+        }
+        let request = self.session.archive.list_recordings_for_uri(0, 9, "term-length=64k", STREAM);
         let listed = self.session.wait(request)?;
         for Recording { id, original_channel, .. } in &listed {
-            self.lines.push(format!("found {id} {original_channel}"));
+            self.lines.push(format!("found {id} {}", original_channel.ends_with("|alias=other")));
         }
         self.lines.push(format!("find by channel {}", listed.len()));
         // This comes last, because Aeron truncates the recording although it returns an error.

@@ -26,7 +26,8 @@ pub(crate) const TESTS: &[Test] = &[
         "aeron_persistent_subscription_reads_from_coracle_archive",
         &[(Interface::PersistentSubscriptions, AeronWithCoracle)],
         aeron_persistent_subscription,
-    ),
+    )
+    .with_later_aeron(),
     test(
         "coracle_persistent_subscription_reads_from_aeron_archive",
         &[(Interface::PersistentSubscriptions, CoracleWithAeron)],

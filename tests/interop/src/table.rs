@@ -305,16 +305,22 @@ const ROWS: [Row; 36] = [
 const BEGIN: &str = "<!-- interop: made by `cargo xtask check interop --table` -->";
 const END: &str = "<!-- interop: end -->";
 
-/// The table with the markers around it. Each cell has the number of passed tests that cover it.
+/// The table with the markers around it. Each cell has the number of passed tests that cover it,
+/// and that of the tests that need a later release.
 fn table_text(passed: &[&Test]) -> String {
     let mut text = format!(
         "{BEGIN}\n| interface | Coracle with Aeron | Aeron with Coracle |\n|---|---|---|\n"
     );
-    let count = |cell: Cell| match passed.iter().filter(|test| test.covers.contains(&cell)).count()
-    {
-        0 => "none".to_string(),
-        1 => "1 test".to_string(),
-        count => format!("{count} tests"),
+    let count = |cell: Cell| {
+        let text = match passed.iter().filter(|test| test.covers.contains(&cell)).count() {
+            0 => "none".to_string(),
+            1 => "1 test".to_string(),
+            count => format!("{count} tests"),
+        };
+        match crate::all().filter(|it| it.needs_later_aeron && it.covers.contains(&cell)).count() {
+            0 => text,
+            later => format!("{text}, and {later} with `--jar`"),
+        }
     };
     for Row { interface, name, coracle_with_aeron, aeron_with_coracle } in &ROWS {
         let (first_count, second_count) =
@@ -381,7 +387,7 @@ mod tests {
     #[test]
     fn the_page_has_the_table_of_a_run_in_which_all_passed() {
         let (_, text, range) = read().unwrap();
-        let all: Vec<&Test> = crate::all().collect();
+        let all: Vec<&Test> = crate::all().filter(|test| !test.needs_later_aeron).collect();
         assert_eq!(&text[range], table_text(&all), "run: cargo xtask check interop --table");
     }
 }
