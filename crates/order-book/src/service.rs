@@ -73,7 +73,8 @@ impl OrderBookService {
     /// An empty book.
     #[must_use]
     pub fn new(limits: DeduplicationLimits) -> Self {
-        Self { deduplication: Deduplication::new(limits), ..Self::default() }
+        // The logs of existing books may have such messages. A new service takes `marked_only`.
+        Self { deduplication: Deduplication::with_unmarked(limits), ..Self::default() }
     }
 
     /// A hash over the whole state. At the same log position, all members must have the same hash.

@@ -16,8 +16,8 @@ use std::process::ExitCode;
 
 use coracle::ServiceProgram;
 use coracle::service::{
-    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Outbox, SnapshotWriter,
-    StateHasher, Step, encode_words, split_words,
+    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
+    Outbox, SnapshotWriter, StateHasher, Step, encode_words, split_words,
 };
 
 /// The tags of a snapshot's records. A tag never changes its meaning: a new layout gets a new tag.
@@ -34,12 +34,18 @@ struct Account {
     deposits: i64,
 }
 
-#[derive(Default)]
 struct Ledger {
     is_upgraded: bool,
     accounts: BTreeMap<i64, Account>,
     answers: Deduplication,
     reports: Outbox,
+}
+
+impl Default for Ledger {
+    fn default() -> Self {
+        let answers = Deduplication::marked_only(DeduplicationLimits::default());
+        Self { is_upgraded: false, accounts: BTreeMap::new(), answers, reports: Outbox::default() }
+    }
 }
 
 impl Ledger {
@@ -155,7 +161,7 @@ fn main() -> ExitCode {
 mod tests {
     use coracle::cluster_service::testing::TestCluster;
     use coracle::prelude::Position;
-    use coracle::wire::numbered::RequestHeader;
+    use coracle::wire::numbered::{Marked, OpenEpoch, RequestHeader};
 
     use super::*;
 
@@ -167,8 +173,12 @@ mod tests {
             TestCluster::restore(Ledger::default(), &[OLD_SNAPSHOT.into()], Position(0));
         cluster.open(1);
         for (number, command) in (1..).zip(commands) {
+            if number == 1 {
+                cluster.message(1, &OpenEpoch { client: 1, current: 0 }.encode());
+            }
             let header = RequestHeader { client: 1, number, acknowledged: number - 1 };
-            cluster.message(1, &[&header.encode(), command.as_bytes()].concat());
+            let header = Marked { epoch: 1, header };
+            cluster.message(1, &[&header.encode()[..], command.as_bytes()].concat());
         }
         cluster
     }

@@ -186,7 +186,13 @@ impl Active {
         if let Some(damage) = cycle.host.damage() {
             return Err(StopReason::Failed(damage.cause.clone()));
         }
-        let work = self.step(cycle, now)?.and(do_background_work(cycle, now)?);
+        let work = self.step(cycle, now)?;
+        if cycle.host.failures.has_panicked_in_snapshot {
+            // The task first deletes its recording, and reports its failure to the module.
+            let cause = || StopReason::Failed("service: panicked in take_snapshot".to_string());
+            return self.snapshot.as_ref().map(|_| work).ok_or_else(cause);
+        }
+        let work = work.and(do_background_work(cycle, now)?);
         let work = work.and(self.step_background(cycle, now)?);
         let queries = self.queries.get_or_insert_with(|| QueryLink::new(cycle.config, cycle.ports));
         queries.connect(cycle.handle, now, cycle.pending_errors);

@@ -129,6 +129,12 @@ impl ServiceMark {
         is_allowed
     }
 
+    /// Lets this container and later ones skip the snapshots up to this log position.
+    pub(crate) fn skip_snapshots_until(&mut self, position: Position) {
+        self.fatal_snapshot_position = self.fatal_snapshot_position.max(position.0);
+        self.end_snapshot();
+    }
+
     /// Records that no snapshot is being written, so that a later crash is not attributed to one.
     pub(crate) fn end_snapshot(&self) {
         self.store_snapshot_position(self.fatal_snapshot_position);

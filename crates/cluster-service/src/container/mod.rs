@@ -64,8 +64,8 @@ use crate::tables::Tables;
 /// The cause with which a container ends if its service has to start again from another snapshot,
 /// and has no [`ClusteredService::new_instance`].
 pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from another member, or has \
-                                  given up a damaged one: start the service again, or implement \
-                                  ClusteredService::new_instance";
+                                  given up a damaged snapshot or a doubtful state: start the \
+                                  service again, or implement ClusteredService::new_instance";
 
 /// Time limit for sending the last acknowledgements.
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);

@@ -1,6 +1,6 @@
 //! The stage of a container whose service has executed what the log later calls failed or skipped,
-//! or has met a damaged table. The module and all its services start again, and the container
-//! remembers the verdict or checks the files.
+//! has met a damaged table, or has panicked in a snapshot. The module and all its services start
+//! again, and the container remembers the verdict, checks the files, or skips that snapshot.
 
 use runtime::{Nanos, Now, Work};
 use wire::cluster::fingerprint::ReloadWanted;
@@ -27,7 +27,8 @@ pub(super) struct Reload {
 impl Container {
     /// The stage that follows a failure of the service, if a reload helps.
     pub(super) fn ask_for_reload(&mut self, cause: &str, now: Now) -> Option<Stage> {
-        let reason = self.note_damage(now.mono).or_else(|| self.note_missed_verdict())?;
+        let reason = self.note_damage(now.mono).or_else(|| self.note_missed_verdict());
+        let reason = reason.or_else(|| self.note_snapshot_panic())?;
         let commit = self.commit.take()?;
         self.host.sessions.disconnect_all();
         let request = ReloadWanted { service_id: self.config.service_id };
@@ -42,6 +43,13 @@ impl Container {
         self.missed.truncate(MISSED_MAX - 1);
         self.missed.insert(0, verdict);
         Some("it has executed an event that has failed or was skipped on the other members".into())
+    }
+
+    fn note_snapshot_panic(&mut self) -> Option<String> {
+        std::mem::take(&mut self.host.failures.has_panicked_in_snapshot).then(|| {
+            self.mark.skip_snapshots_until(self.host.event.position);
+            "its state is doubtful after a panic in take_snapshot".to_string()
+        })
     }
 
     fn note_damage(&mut self, now: Nanos) -> Option<String> {

@@ -26,6 +26,8 @@ pub(crate) struct Failures {
     pub(super) last_cause: Option<String>,
     /// A verdict that has come too late. The state is wrong, but a reload would repair it.
     pub(crate) missed: Option<Verdict>,
+    /// The state of a service on bytes is then doubtful, but a reload would repair it.
+    pub(crate) has_panicked_in_snapshot: bool,
     /// Whether an earlier instance of the service has missed one.
     was_overruled: bool,
     /// The log's time at its last failure.

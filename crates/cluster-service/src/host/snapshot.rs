@@ -30,9 +30,8 @@ impl Host {
 
     /// Lets the service write the next part of its state.
     ///
-    /// If the service panics, only the snapshot fails and the service continues. That is safe
-    /// because services must not change their state while they write it
-    /// (docs/services/saving-state.md, "Snapshots").
+    /// A typed service continues after a panic, because it only lends its state to the encoder. A
+    /// service on bytes may have changed its state, and is not called again.
     ///
     /// # Errors
     /// The service panicked or failed.
@@ -44,9 +43,13 @@ impl Host {
             step = service.take_snapshot(cluster, &mut SnapshotWriter::new(pending));
         });
         self.refuse_events_after(newest, "take_snapshot");
-        result.map_err(|panic| {
-            format!("the service panicked in take_snapshot: {}", panic_text(&*panic))
-        })?;
+        if let Err(panic) = result {
+            if self.managed().is_none() {
+                self.failures.has_panicked_in_snapshot = true;
+                (self.has_unfinished_snapshot, self.is_running) = (false, false);
+            }
+            return Err(format!("the service panicked in take_snapshot: {}", panic_text(&*panic)));
+        }
         if let Some(cause) = &self.failure {
             return Err(format!("the service failed: {cause}"));
         }

@@ -384,19 +384,17 @@ impl<'a> Cluster<'a> {
 
     /// Sends a message through the log to all services of all members, this one included.
     ///
-    /// All members drop a message that is longer than [`Cluster::longest_message`], and record an
-    /// error. [`Cluster::try_offer`] returns that error instead.
-    pub fn offer(&mut self, message: &[u8]) {
-        if let Err(error) = self.try_offer(message) {
-            self.requests.record_refusal(error);
-        }
-    }
-
-    /// Like [`Cluster::offer`], but returns an error if the message is too long.
-    ///
     /// # Errors
     /// The message is longer than [`Cluster::longest_message`]. The result is equal on all members,
-    /// so the service's state may depend on it.
+    /// so the service's state may depend on it. The error log gets the error too.
+    pub fn offer(&mut self, message: &[u8]) -> Result<(), MessageTooLong> {
+        self.try_offer(message).inspect_err(|error| self.requests.record_refusal(*error))
+    }
+
+    /// Like [`Cluster::offer`], for a service that expects the error: the error log does not get it.
+    ///
+    /// # Errors
+    /// As [`Cluster::offer`].
     pub fn try_offer(&mut self, message: &[u8]) -> Result<(), MessageTooLong> {
         self.try_offer_parts(&[message])
     }

@@ -89,8 +89,7 @@ impl Requests {
     }
 
     /// Removes and returns the error of the last message that was too long for
-    /// [`Cluster::offer`](crate::Cluster::offer). That method does not return the error to the
-    /// service. Instead, the container takes the error and writes it to the error log.
+    /// [`Cluster::offer`](crate::Cluster::offer), for the error log.
     pub const fn take_refused(&mut self) -> Option<MessageTooLong> {
         self.refused.take()
     }
@@ -149,6 +148,16 @@ impl Requests {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_service_and_the_error_log_learn_of_a_message_that_is_too_long() {
+        let mut handle = crate::tools::test_handle::TestHandle::default();
+        handle.requests.set_longest_message(8);
+        let error = MessageTooLong { length: 9, longest: 8 };
+        assert_eq!(handle.cluster_at(0).offer(&[7; 9]), Err(error));
+        assert_eq!(handle.requests.take_refused(), Some(error));
+        assert!(handle.requests.is_empty());
+    }
 
     #[test]
     fn a_message_longer_than_the_limit_is_refused() {

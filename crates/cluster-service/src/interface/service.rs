@@ -50,7 +50,7 @@ pub enum Step {
 ///
 /// On each member a [`Container`](crate::Container) calls the methods, which must not block. A
 /// service that cannot continue calls [`Cluster::fail`]. A panic has the same effect, except in
-/// [`ClusteredService::take_snapshot`] and `query`.
+/// `query`, and in [`ClusteredService::take_snapshot`], after which the service starts again.
 pub trait ClusteredService: Send {
     /// Restores one message of the snapshot from which this member starts. The container passes the
     /// messages in the order in which they were written, until the service calls [`Cluster::fail`].
@@ -180,9 +180,9 @@ pub trait ClusteredService: Send {
     /// calls. So write until [`SnapshotWriter::is_full`] is true, then return [`Step::More`].
     ///
     /// Change nothing here except the cursor. Do not set timers, close sessions or offer messages.
-    /// Do not move state out of `self` during a call, because a panic would lose that state. **If
-    /// the service panics here, only the snapshot fails**: the container records the cause in its
-    /// error log, and the service continues with the state that `self` then has.
+    /// If the service panics here, the snapshot fails, and a [new instance](Self::new_instance)
+    /// builds the state again from the last snapshot and the log. To fail only the snapshot, call
+    /// [`SnapshotWriter::fail`].
     fn take_snapshot(&mut self, cluster: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>)
     -> Step;
 
@@ -224,7 +224,7 @@ pub trait ClusteredService: Send {
     /// If the log of a running member ends before the leader's log begins, the member fetches a
     /// snapshot from another member (docs/operating/membership.md). Its services must then start
     /// again from that snapshot: the container terminates this service, and continues with the
-    /// returned one.
+    /// returned one. The same follows a panic in `take_snapshot`.
     ///
     /// With the default, `None`, the container ends with the error [`RESTART_NEEDED`]. A program
     /// whose `main` is `run_service` or `run_service_container` then restarts itself. Other

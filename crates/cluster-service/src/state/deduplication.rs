@@ -88,6 +88,9 @@ pub enum Admission<'s, 'm> {
 }
 
 /// The numbered messages that a service has executed, and its answers, for each client.
+///
+/// Create it by [`Deduplication::marked_only`]. The default is [`Deduplication::with_unmarked`],
+/// because existing services execute their logs with it.
 #[derive(Clone, Debug, Default)]
 pub struct Deduplication {
     limits: DeduplicationLimits,
@@ -117,18 +120,16 @@ pub enum RestoreError {
 }
 
 impl Deduplication {
-    /// Creates an empty state.
+    /// Creates an empty state for a service whose log may have messages of clients of the first
+    /// version. They have no mark, so other messages can be mistaken for them: any message is
+    /// decoded as one if its bytes 8..24 happen to be valid values for `number` and `acknowledged`.
     #[must_use]
-    pub fn new(limits: DeduplicationLimits) -> Self {
+    pub fn with_unmarked(limits: DeduplicationLimits) -> Self {
         Self { limits, ..Self::default() }
     }
 
-    /// Creates an empty state for a service that also accepts messages that are not numbered. Such
+    /// Creates an empty state. Only messages with a mark count as numbered, so the service's other
     /// messages may begin with any bytes.
-    ///
-    /// Messages of clients of the first version are ignored. They have no mark, so the service's
-    /// other messages could be mistaken for them: any message is decoded as one of the first
-    /// version if its bytes 8..24 happen to be valid values for `number` and `acknowledged`.
     #[must_use]
     pub fn marked_only(limits: DeduplicationLimits) -> Self {
         Self { limits, is_marked_only: true, ..Self::default() }

@@ -315,7 +315,7 @@ mod tests {
             match message {
                 b"timer" => cluster.schedule_timer(TimerId(7), cluster.time() + 10),
                 b"cancel" => cluster.cancel_timer(TimerId(7)),
-                b"offer" => cluster.offer(b"to all"),
+                b"offer" => cluster.offer(b"to all").unwrap(),
                 b"close" => cluster.close_session(session),
                 b"claim" => {
                     let mut claim = cluster.try_claim(session, 8).unwrap();

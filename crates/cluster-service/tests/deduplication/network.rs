@@ -58,7 +58,7 @@ impl World {
             rng: Rng::new(seed, "exactly once"),
             now: Nanos(0),
             limits,
-            service: Deduplication::new(limits),
+            service: Deduplication::with_unmarked(limits),
             executed: BTreeMap::new(),
             processes: Vec::new(),
             ingress: Vec::new(),
@@ -202,7 +202,7 @@ impl World {
 
     /// Restarts the service from a snapshot, which it has written in several steps.
     fn restore(&mut self) {
-        let mut restored = Deduplication::new(self.limits);
+        let mut restored = Deduplication::with_unmarked(self.limits);
         let mut last = Vec::new();
         loop {
             let step = 1 + self.random_below(5);

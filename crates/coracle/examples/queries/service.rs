@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use coracle::Node;
 use coracle::node::{Members, Settings};
 use coracle::service::{
-    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, Query, QueryError, Role,
-    SnapshotWriter, Step,
+    Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
+    Query, QueryError, Role, SnapshotWriter, Step,
 };
 
 use crate::Outcome;
@@ -17,12 +17,18 @@ pub(crate) const MEMBERS: usize = 3;
 /// The message that adds 1. Any other message, and any query, only reads.
 pub(crate) const INCREMENT: &[u8] = b"+";
 
-#[derive(Default)]
 struct Counter {
     value: u64,
     deduplication: Deduplication,
     /// Not part of the replicated state: it only shows which members answer queries.
     is_leader: bool,
+}
+
+impl Default for Counter {
+    fn default() -> Self {
+        let deduplication = Deduplication::marked_only(DeduplicationLimits::default());
+        Self { value: 0, deduplication, is_leader: false }
+    }
 }
 
 impl ClusteredService for Counter {

@@ -221,7 +221,7 @@ fn request_all(cluster: &ClusterConnection, numbers: std::ops::RangeInclusive<u6
 #[test]
 fn the_default_window_works_with_a_service_that_stores_few_answers() {
     let fixture = Fixture::new(26_240);
-    let deduplication = Deduplication::new(DeduplicationLimits { window: 64, clients: 8 });
+    let deduplication = Deduplication::marked_only(DeduplicationLimits { window: 64, clients: 8 });
     let _node = fixture.launch(Counter { deduplication, ..Counter::default() });
     request_all(&connect(fixture.options()).unwrap(), 1..=5_000);
 }

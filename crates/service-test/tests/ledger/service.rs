@@ -206,7 +206,7 @@ impl ClusteredService for Ledger {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        cluster.offer(b"audit");
+        cluster.offer(b"audit").unwrap();
         cluster.cancel_timer(TimerId(timer.0 + 1));
         for session in cluster.sessions().to_vec() {
             if cluster.send(session, b"audited").is_err() {

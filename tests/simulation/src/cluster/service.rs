@@ -162,7 +162,7 @@ impl HashChainService {
             member,
             oracle,
             state: State::default(),
-            deduplication: Deduplication::new(DEDUPLICATION_LIMITS),
+            deduplication: Deduplication::with_unmarked(DEDUPLICATION_LIMITS),
             outbox: Outbox::default(),
             gauge: None,
             timers_left: 0,
@@ -232,7 +232,9 @@ impl HashChainService {
             2 | 3 => {
                 self.state.sent += 1;
                 let message = lock(&self.oracle).service_message(self.state.sent);
-                cluster.offer(&message);
+                if let Err(error) = cluster.offer(&message) {
+                    self.fail(cluster, &error.to_string());
+                }
             }
             4 => {
                 if let Some((id, _)) = self.state.timers.pop_last() {
@@ -257,7 +259,9 @@ impl HashChainService {
         }
         drop(oracle);
         let message = vec![7; 2 * LONGEST_MESSAGE + 100 + (self.state.hash % 20_000) as usize];
-        cluster.offer(&message);
+        if cluster.offer(&message).is_ok() {
+            lock(&self.oracle).fail("a service message above the limit was accepted".to_string());
+        }
         if cluster.role() == Role::Leader && cluster.send(session, &message).is_ok() {
             let length = message.len();
             lock(&self.oracle).fail(format!("an answer above the limit was sent: {length} bytes"));

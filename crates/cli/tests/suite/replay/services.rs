@@ -156,7 +156,7 @@ impl ClusteredService for Reminder {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, _: TimerId) {
-        cluster.offer(b"remind");
+        cluster.offer(b"remind").unwrap();
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {

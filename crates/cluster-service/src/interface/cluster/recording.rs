@@ -89,7 +89,7 @@ impl Cluster<'_> {
             }
             ToModule::SessionMessageHeader(_) => {
                 let payload = SessionMessageHeader::payload(request);
-                self.offer(payload);
+                self.offer(payload).ok()?;
                 Output::Offer(payload.to_vec())
             }
             _ => return None,

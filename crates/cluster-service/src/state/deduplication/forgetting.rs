@@ -79,7 +79,7 @@ mod tests {
     use crate::{Admission, DeduplicationLimits};
 
     fn state() -> Deduplication {
-        Deduplication::new(DeduplicationLimits { window: 4, clients: 3 })
+        Deduplication::with_unmarked(DeduplicationLimits { window: 4, clients: 3 })
     }
 
     /// Opens an epoch, and attaches it to the session with the client's number.
@@ -95,7 +95,7 @@ mod tests {
     }
 
     fn restored(state: &Deduplication) -> Deduplication {
-        let mut restored = Deduplication::new(state.limits());
+        let mut restored = Deduplication::with_unmarked(state.limits());
         let mut last = Vec::new();
         while let Some(record) = state.records_after(&last).next() {
             restored.restore(&record).unwrap();

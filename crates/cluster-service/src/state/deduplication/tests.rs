@@ -48,7 +48,7 @@ fn reply(deduplication: &mut Deduplication, message: &[u8]) -> Option<(i64, Answ
 }
 
 fn with_small_limits() -> Deduplication {
-    Deduplication::new(DeduplicationLimits { window: 2, clients: 2 })
+    Deduplication::with_unmarked(DeduplicationLimits { window: 2, clients: 2 })
 }
 
 /// A new state that is restored from the records of another one.

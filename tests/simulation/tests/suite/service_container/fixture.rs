@@ -65,7 +65,8 @@ fn filler(index: usize) -> Vec<u8> {
 
 impl Echo {
     fn new(defect: Arc<Mutex<Defect>>) -> Self {
-        let deduplication = Deduplication::new(DeduplicationLimits { window: 64, clients: 16 });
+        let deduplication =
+            Deduplication::with_unmarked(DeduplicationLimits { window: 64, clients: 16 });
         Self { deduplication, gauges: None, counts: [0; 2], written: 0, restored: 0, defect }
     }
 

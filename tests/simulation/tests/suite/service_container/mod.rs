@@ -305,19 +305,19 @@ fn a_snapshot_is_complete_after_earlier_ones_failed_on_a_full_disk() {
 }
 
 #[test]
-fn a_panic_fails_only_the_snapshot_and_the_service_continues() {
+fn a_service_that_panics_in_its_snapshot_starts_again_and_skips_that_snapshot() {
     let mut fixture = Fixture::with_log(16, Role::Leader);
     fixture.start_archive();
+    let first = fixture.take_snapshot();
     let mut client = fixture.connect_client();
     fixture.set_defect(Defect::Panic);
-    for _ in 0..2 {
-        assert_eq!(fixture.take_snapshot().0, -1);
-        client.offer(b"hello").unwrap();
-        assert_eq!(fixture.next_answer(&mut client), b"echo hello");
-    }
+    let failed = fixture.take_snapshot();
+    client.offer(b"hello").unwrap();
+    assert!(failed.0 == -1 && fixture.until(|fixture| fixture.module.is_reload_wanted));
+    assert!(!fixture.until(|fixture| fixture.gauge("echoes") != Some(0)), "the service went on");
+    assert!(fixture.starts_from(first));
     fixture.set_defect(Defect::None);
-    let snapshot = fixture.take_snapshot();
-    assert!(snapshot.0 >= 0 && fixture.starts_from(snapshot));
+    assert_eq!(fixture.repeat_snapshot_request(first.1).0, -1);
 }
 
 /// After a restart the service reads the log again, with the request for the snapshot during which

@@ -6,7 +6,7 @@ use client::{
 };
 use wire::bytes::SemanticVersion;
 use wire::cluster::egress::{EventCode, NewLeaderEvent, SessionEvent};
-use wire::cluster::fingerprint::StateVote;
+use wire::cluster::fingerprint::{ReloadWanted, StateVote};
 use wire::cluster::ingress::{Ingress, SessionMessageHeader};
 use wire::cluster::log::{
     ClusterAction, ClusterActionRequest, SessionCloseEvent, SessionOpenEvent, TimerEvent,
@@ -50,6 +50,7 @@ pub(crate) struct Module {
     /// Whether everything that is appended is committed at once. Otherwise the commit position does
     /// not move.
     pub(crate) commits_at_once: bool,
+    pub(crate) is_reload_wanted: bool,
     /// Whether messages of clients are dropped.
     pub(crate) drops_messages: bool,
     pub(crate) acks: Vec<ServiceAck>,
@@ -99,6 +100,7 @@ impl PendingResources {
             term: 0,
             time: 0,
             commits_at_once: true,
+            is_reload_wanted: false,
             drops_messages: false,
             acks: Vec::new(),
             timers: Vec::new(),
@@ -115,6 +117,10 @@ impl Module {
         // This module appends no markers, so it has no use for votes.
         from_service.retain(|message| StateVote::decode(message).is_err());
         for message in from_service {
+            if ReloadWanted::decode(&message).is_ok() {
+                self.is_reload_wanted = true;
+                continue;
+            }
             match ToModule::decode(&message).unwrap().unwrap() {
                 ToModule::ServiceAck(ack) => {
                     self.recovery = None;
