@@ -16,9 +16,9 @@ use crate::frames::checksum::Checksum;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SyncLevel {
     /// The bytes are written, but not synced: they survive a crash of the process, not of the host.
-    #[default]
     None,
     /// The bytes are synced.
+    #[default]
     Data,
     /// The bytes and all metadata of the file are synced.
     All,
@@ -77,9 +77,9 @@ runtime::config! {
         file_io_max_length: i32 = 1 << 20, "aeron.archive.file.io.max.length";
         /// How recorded bytes are synced before their position is published: 0 no sync, 1 data,
         /// 2 data and file metadata.
-        file_sync_level: SyncLevel = SyncLevel::None, "aeron.archive.file.sync.level";
+        file_sync_level: SyncLevel = SyncLevel::Data, "aeron.archive.file.sync.level";
         /// How the catalog is synced, 0 to 2; at least the sync level of recordings.
-        catalog_file_sync_level: SyncLevel = SyncLevel::None,
+        catalog_file_sync_level: SyncLevel = SyncLevel::Data,
             "aeron.archive.catalog.file.sync.level";
         /// Initial length of the catalog file in bytes; it grows as needed.
         catalog_capacity: i64 = 1 << 20, "aeron.archive.catalog.capacity";
@@ -93,16 +93,34 @@ runtime::config! {
         /// Requests to record are refused if free space is at or below this number of bytes.
         low_storage_space_threshold: i64 = 128 << 20, "aeron.archive.low.storage.space.threshold";
         /// Checksum written into each recorded frame: CRC-32 or CRC-32C; if empty, no checksum.
-        record_checksum: Option<Checksum> = None, "aeron.archive.record.checksum";
-        /// Checksum verified for each replayed frame: CRC-32 or CRC-32C; if empty, no checksum.
-        replay_checksum: Option<Checksum> = None, "aeron.archive.replay.checksum";
+        record_checksum: Option<Checksum> = Some(Checksum::Crc32c),
+            "aeron.archive.record.checksum";
+        /// Checksum verified for each replayed frame that has one: CRC-32 or CRC-32C; if empty, none
+        /// is verified.
+        replay_checksum: Option<Checksum> = Some(Checksum::Crc32c),
+            "aeron.archive.replay.checksum";
         /// Whether the catalog has a write-ahead log (`coracle.archive.wal`) and segments have
         /// checksums of frame headers, to detect and repair corruption; needs a catalog sync level
-        /// of 1 or 2.
+        /// of 1 or 2, and is on by default with such a level.
         // This is the former property name: see `WAL_PROPERTY`.
-        guards: bool = false, "coracle.archive.guards";
+        guards: Option<bool> = None, "coracle.archive.guards";
         /// Length in bytes of the error log in the mark file.
         error_buffer_length: i32 = 1 << 20, "aeron.archive.error.buffer.length";
+    }
+}
+
+impl StorageConfig {
+    /// Whether the catalog has a write-ahead log, and segments have checksums of frame headers.
+    #[must_use]
+    pub fn has_wal(&self) -> bool {
+        self.guards.unwrap_or(self.catalog_file_sync_level != SyncLevel::None)
+    }
+
+    /// Switches off syncs, checksums and the write-ahead log, as in an archive of Aeron without
+    /// options. A power cut then loses acknowledged data, and damage is replayed.
+    pub const fn switch_off_protection(&mut self) {
+        (self.file_sync_level, self.catalog_file_sync_level) = (SyncLevel::None, SyncLevel::None);
+        (self.record_checksum, self.replay_checksum, self.guards) = (None, None, Some(false));
     }
 }
 
@@ -250,7 +268,8 @@ pub enum ConfigError {
     },
     /// The catalog's sync level is below that of the recordings.
     #[error(
-        "aeron.archive.catalog.file.sync.level must not be below aeron.archive.file.sync.level"
+        "aeron.archive.catalog.file.sync.level must not be below aeron.archive.file.sync.level, \
+         and both are 1 by default: set both"
     )]
     CatalogSyncLevel,
     /// The write-ahead log, formerly called guards, needs syncs: a change is written to the catalog
@@ -357,7 +376,7 @@ impl Config {
         if storage.catalog_file_sync_level < storage.file_sync_level {
             return Err(ConfigError::CatalogSyncLevel);
         }
-        if storage.guards && storage.catalog_file_sync_level == SyncLevel::None {
+        if storage.has_wal() && storage.catalog_file_sync_level == SyncLevel::None {
             return Err(ConfigError::GuardsUnsynced);
         }
         if !(1 << 20..=64 << 20).contains(&storage.error_buffer_length) {
@@ -419,11 +438,23 @@ mod tests {
     }
 
     #[test]
+    fn an_archive_syncs_and_has_checksums_unless_the_user_says_otherwise() {
+        let mut config = with_channel();
+        let StorageConfig { file_sync_level, record_checksum, replay_checksum, .. } =
+            config.storage;
+        assert!(file_sync_level == SyncLevel::Data && config.storage.has_wal());
+        assert_eq!([record_checksum, replay_checksum], [Some(Checksum::Crc32c); 2]);
+        config.set("aeron.archive.file.sync.level", "0").unwrap();
+        config.set("aeron.archive.catalog.file.sync.level", "0").unwrap();
+        assert_eq!((config.check(), config.storage.has_wal()), (Ok(()), false));
+    }
+
+    #[test]
     fn the_write_ahead_log_is_set_by_its_name_and_by_its_former_name() {
         for name in ["coracle.archive.wal", "coracle.archive.guards"] {
             let mut config = Config::default();
-            config.set(name, "true").unwrap();
-            assert!(config.storage.guards);
+            config.set(name, "false").unwrap();
+            assert!(!config.storage.has_wal());
             let error = config.set(name, "maybe").unwrap_err().to_string();
             assert_eq!(error, format!("{name}=maybe: expected true or false"));
             assert!(Config::options().iter().any(|row| row.property == name));
@@ -449,9 +480,10 @@ mod tests {
         let missing = ConfigError::Missing { property: "aeron.archive.control.channel" };
         assert_eq!(Config::default().check(), Err(missing));
         let mut config = with_channel();
-        config.storage.file_sync_level = SyncLevel::Data;
+        config.storage.file_sync_level = SyncLevel::All;
         assert_eq!(config.check(), Err(ConfigError::CatalogSyncLevel));
         let mut config = with_channel();
+        config.storage.switch_off_protection();
         config.set("coracle.archive.wal", "true").unwrap();
         assert_eq!(config.check(), Err(ConfigError::GuardsUnsynced));
         config.set("aeron.archive.catalog.file.sync.level", "1").unwrap();

@@ -332,9 +332,8 @@ impl Config {
         if keep == 0 || self.is_synced() {
             return Ok(());
         }
-        let cause = "without syncs, a power cut after a purge could lose the whole state: use the \
-                     profile safe, or set aeron.archive.file.sync.level and \
-                     aeron.archive.catalog.file.sync.level to 1";
+        let cause = "without syncs, a power cut after a purge could lose the whole state: set \
+                     aeron.archive.file.sync.level and aeron.archive.catalog.file.sync.level to 1";
         let property = cluster::retention::config::KEEP;
         Err(SettingError::Invalid { property, text: keep.to_string(), cause: cause.to_string() })
     }

@@ -6,8 +6,6 @@ use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use archive::checksum::Checksum;
-use archive::config::SyncLevel;
 use cluster::members::{self, ClusterMember, MembersError};
 use consensus::MemberId;
 use runtime::config::SettingError;
@@ -38,15 +36,13 @@ const NETWORK_TERM_LENGTH: i32 = 4 << 20;
 /// queries, they take most of the driver's counters.
 const SESSIONS_MAX: i32 = 2_000;
 
-/// Durability of a node, and how fast a new leader is elected.
+/// The timeouts and lengths of a node. Syncs and checksums do not depend on the profile.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// Data is synced before it is acknowledged, each recorded frame has a checksum, term buffers
-    /// are short, and a failed leader is replaced in well under a second.
+    /// Term buffers are short, and a failed leader is replaced in well under a second.
     #[default]
     Safe,
-    /// Called `aeron-defaults` in configurations. Nothing is synced, and a failed leader is
-    /// replaced after ten seconds.
+    /// Called `aeron-defaults` in configurations. A failed leader is replaced after ten seconds.
     Reference,
 }
 
@@ -167,7 +163,7 @@ pub struct Settings {
     pub member_id: i32,
     /// All members.
     pub members: Members,
-    /// Durability and failover time.
+    /// Failover time and lengths.
     pub profile: Profile,
     /// Which parts share a thread.
     pub threads: Threads,
@@ -285,17 +281,9 @@ impl Settings {
 
     fn set_profile(&self, config: &mut Config) {
         if self.profile == Profile::Reference {
-            return; // The defaults of `Config` are those of Aeron.
+            return; // The timeouts and limits of `Config` are those of Aeron.
         }
-        let storage = &mut config.archive.storage;
-        storage.file_sync_level = SyncLevel::Data;
-        storage.catalog_file_sync_level = SyncLevel::Data;
-        storage.record_checksum = Some(Checksum::Crc32c);
-        storage.replay_checksum = Some(Checksum::Crc32c);
-        // `guards` is the former name of the option `wal`, the write-ahead log.
-        storage.guards = true;
         config.cluster = cluster::config::Config::fast();
-        config.cluster.member.guards = true;
         config.cluster.channels.has_elastic_clients = true;
         config.cluster.limits.max_sessions = SESSIONS_MAX;
     }

@@ -49,11 +49,12 @@ fn config(directory: &Path, durability: Durability) -> archive::Config {
     config.storage.segment_file_length = 32 << 20;
     // The default depends on the kernel and the file system.
     config.storage.large_folios = Some(false);
+    config.storage.switch_off_protection();
     if durability == Durability::Safe {
         let storage = &mut config.storage;
         (storage.file_sync_level, storage.catalog_file_sync_level) =
             (SyncLevel::Data, SyncLevel::Data);
-        (storage.record_checksum, storage.guards) = (Some(Checksum::Crc32c), true);
+        (storage.record_checksum, storage.guards) = (Some(Checksum::Crc32c), Some(true));
     }
     config.control.channel_enabled = false;
     config.control.replication_channel = "aeron:udp?endpoint=127.0.0.1:0".to_string();

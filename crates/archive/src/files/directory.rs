@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use runtime::directory_owner::{DirectoryOwner, OwnerFiles};
-use runtime::files::{FileLock, Files, sync_or_write_again};
+use runtime::files::{FileLock, Files, read_exact_at, sync_or_write_again, write_all_at};
 use runtime::ports::Ports;
 use runtime::wal::WalFile;
 use wire::archive::mark::{LINK_FILE_NAME, MARK_FILE_NAME};
@@ -125,6 +125,12 @@ impl Directory {
         if storage.delete_on_start {
             delete_recordings(files, path).map_err(io_error)?;
         }
+        let mut records = HistoryRecords::read(files, path).map_err(io_error)?;
+        if let (Some(run), Some(start_ms)) = (records.last_run, locked.foreign_start_ms)
+            && !run.has_made_mark(start_ms)
+        {
+            accept_changes_of_aeron(files, path).map_err(io_error)?;
+        }
         // After a failed sync, the page cache may contain changes that the disk does not have. The
         // catalog is therefore read from the disk.
         if storage.catalog_file_sync_level.kind().is_some() {
@@ -134,7 +140,6 @@ impl Directory {
         remove_spares(files, path).map_err(io_error)?;
         remove_segments(files, path, &catalog.deleted_ids()?).map_err(io_error)?;
         let cuts = complete_cuts(files, path, &catalog).map_err(io_error)?;
-        let mut records = HistoryRecords::read(files, path).map_err(io_error)?;
         let run = RunInfo::current(files, storage, now);
         findings.extend(records.last_run.and_then(|earlier| run.describe_changes(earlier)));
         let ended_by =
@@ -166,9 +171,7 @@ impl Directory {
             directory: Arc::from(path),
             checksum: storage.record_checksum,
             is_synced: storage.file_sync_level.kind().is_some(),
-            // The option `coracle.archive.wal` (the field `guards`) also enables checksums of frame
-            // headers, which are stored in `.sum` files.
-            has_sums: storage.guards,
+            has_sums: storage.has_wal(),
         };
         let unwritten = UnwrittenRecordings::new(last_with_files);
         Ok(Self {
@@ -193,6 +196,25 @@ impl Survey {
         });
         first_holes.collect()
     }
+}
+
+/// Lets the changes count that an archive of Aeron has made since the last run. It does not update
+/// the `.sum` files, so its changes could be taken for damage.
+fn accept_changes_of_aeron(files: &dyn Files, directory: &Path) -> io::Result<()> {
+    // Aeron writes the catalog through a mapping, which on tmpfs leaves the time of modification as
+    // it was. The write-ahead log would then undo the changes.
+    let path = directory.join(FILE_NAME);
+    if files.entry(&path)?.is_some_and(|it| it.length > 0) {
+        let (catalog, mut byte) = (files.open(&path)?, [0]);
+        read_exact_at(&*catalog, &mut byte, 0)?;
+        write_all_at(&*catalog, &byte, 0)?;
+    }
+    for (id, segments) in segment::list_all(files, directory)? {
+        for Segment { base, .. } in segments.into_iter().filter(|it| !it.is_deleted) {
+            header_checksums::remove_if_older(files, directory, id, base)?;
+        }
+    }
+    files.sync_directory(directory)
 }
 
 /// Keeps the bytes of truncations that a crash may have interrupted. Returns all kept truncations.
@@ -230,7 +252,7 @@ fn open_catalog(
     let path = storage.directory.as_path();
     let capacity = storage.catalog_capacity.cast_unsigned();
     let checksum = storage.record_checksum;
-    if storage.guards {
+    if storage.has_wal() {
         return Ok(Catalog::open_with_wal(files, path, capacity, checksum)?);
     }
     let findings = WalFile::restore_and_remove_log(files, &path.join(FILE_NAME))
@@ -270,6 +292,8 @@ struct LockedDirectory {
     /// The start time in the old mark file, in milliseconds since 1970; `None` if that file was
     /// missing or incomplete.
     earlier_start_ms: Option<i64>,
+    /// The same time, if no earlier owner of the lock has made that file.
+    foreign_start_ms: Option<i64>,
 }
 
 /// Locks the directory, and replaces the mark file of an earlier archive.
@@ -288,14 +312,16 @@ fn become_owner(
     let owner = owner.ok_or_else(|| DirectoryError::Locked(directory.to_path_buf()))?;
     let aeron_directory = aeron_directory.to_string_lossy();
     let header = mark_file::header(config, &aeron_directory, ports.process_id, now);
-    let mut earlier_start_ms = None;
+    let (mut earlier_start_ms, mut foreign_start_ms) = (None, None);
     let is_dead = |process, start_ms| {
-        earlier_start_ms = Some(start_ms);
-        owner.is_dead(&mark_file::KIND, process, start_ms, now)
+        let is_dead = owner.is_dead(&mark_file::KIND, process, start_ms, now);
+        (earlier_start_ms, foreign_start_ms) = (Some(start_ms), (!is_dead).then_some(start_ms));
+        is_dead
     };
     let mark_file = MarkFile::create(&*ports.files, mark_directory, &header, is_dead, now)
         .map_err(|error| DirectoryError::for_mark_file(&owner.mark_path(), error))?;
-    Ok(LockedDirectory { mark_file, lock: owner.finish().map_err(io_error)?, earlier_start_ms })
+    let lock = owner.finish().map_err(io_error)?;
+    Ok(LockedDirectory { mark_file, lock, earlier_start_ms, foreign_start_ms })
 }
 
 /// The recordings in the directory when the archive starts.
@@ -485,6 +511,7 @@ mod tests {
 
     fn config() -> Config {
         let mut config = Config::default();
+        config.storage.switch_off_protection();
         config.storage.directory = PathBuf::from(DIRECTORY);
         config
     }

@@ -64,8 +64,7 @@ impl RunInfo {
             boot_id: files.boot_id(),
             sync_level: config.file_sync_level,
             checksum: config.record_checksum,
-            // `guards` is the former name of the option `coracle.archive.wal`.
-            has_wal: config.guards,
+            has_wal: config.has_wal(),
             start_ms: now.epoch_millis() & START_TIME_MASK,
         }
     }
@@ -74,6 +73,11 @@ impl RunInfo {
     /// data is lost. Returns false if one of the boot ids is unknown.
     pub(crate) fn is_same_boot(self, earlier: Option<Self>) -> bool {
         self.boot_id.is_some() && earlier.is_some_and(|earlier| earlier.boot_id == self.boot_id)
+    }
+
+    /// Whether a mark file with this start time is that of this run.
+    pub(crate) const fn has_made_mark(self, start_ms: i64) -> bool {
+        self.start_ms != 0 && start_ms & START_TIME_MASK == self.start_ms
     }
 
     /// Whether the existing recordings are as durable as the sync level of this run requires.
@@ -95,10 +99,7 @@ impl RunInfo {
         mark_start_ms: Option<i64>,
     ) -> bool {
         let is_synced = |run: Self| run.sync_level.kind().is_some();
-        let mark_start_ms = mark_start_ms.map(|start_ms| start_ms & START_TIME_MASK);
-        let matches_mark_file =
-            |run: &Self| run.start_ms != 0 && mark_start_ms == Some(run.start_ms);
-        let last_run = earlier.filter(matches_mark_file);
+        let last_run = earlier.filter(|run| mark_start_ms.is_some_and(|it| run.has_made_mark(it)));
         let was_synced = last_run.is_some_and(is_synced);
         let last_boot = last_run.and_then(|run| run.boot_id);
         let has_restarted =
@@ -327,7 +328,9 @@ mod tests {
     use crate::testing::{DIRECTORY, Disk};
 
     fn run_info(disk: &Disk, level: SyncLevel) -> RunInfo {
-        let config = StorageConfig { file_sync_level: level, ..StorageConfig::default() };
+        let mut config = StorageConfig::default();
+        config.switch_off_protection();
+        config.file_sync_level = level;
         RunInfo::current(&*disk.files(), &config, disk.now())
     }
 

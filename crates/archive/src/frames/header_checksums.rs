@@ -290,6 +290,21 @@ pub(crate) fn synced_position(
     read_synced(&*files.open(&path)?, id, base)
 }
 
+/// Removes the file of a segment that was modified after it, however shortly.
+pub(crate) fn remove_if_older(
+    files: &dyn Files,
+    directory: &Path,
+    id: i64,
+    base: i64,
+) -> io::Result<()> {
+    let (path, segment) = (path(directory, id, base), directory.join(segment::file_name(id, base)));
+    let modified = |path| files.open(path)?.modified();
+    if files.entry(&path)?.is_some() && modified(&path)? < modified(&segment)? {
+        files.remove(&path)?;
+    }
+    Ok(())
+}
+
 /// Writes the synced position of a segment that has no [`ChecksumWriter`]. Creates the file if
 /// necessary, and returns it, for the caller to sync.
 pub(crate) fn store_synced_position(

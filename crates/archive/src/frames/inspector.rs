@@ -262,8 +262,11 @@ impl<'a> Inspector<'a> {
         if self.payload_check()?.has_session_id(header.session_id) {
             return Ok(Some((header, PayloadStatus::NoChecksum)));
         }
+        let Some(OpenSegment { base, file: Some(file), .. }) = &self.segment else {
+            return Ok(None);
+        };
         let is_damaged = is_by_coracle
-            || !self.check.may_have_unknown_session_ids()
+            || !self.check.may_have_unknown_session_ids(&**file, self.recording, *base)
             || flipped_byte(self.bytes(position, length)?, &header).is_some()
             || self.length_by_checksum(position)?.is_some();
         Ok((!is_damaged).then_some((header, status)))

@@ -71,10 +71,38 @@ impl PayloadCheck {
         self.session_ids.contains(&session_id)
     }
 
-    /// Whether an unknown session id may still belong to the recording. If not, a frame with
-    /// neither a checksum nor a known session id is damaged.
-    pub(crate) const fn may_have_unknown_session_ids(&self) -> bool {
-        self.is_extended
+    /// Whether an unknown session id may still belong to the segment that begins at `base`. If not,
+    /// a frame with neither a checksum nor a known session id is damaged.
+    pub(crate) fn may_have_unknown_session_ids(
+        &mut self,
+        segment: &dyn File,
+        recording: &Recording,
+        base: i64,
+    ) -> bool {
+        self.is_extended || self.is_migrated(segment, recording, base) == Some(true)
+    }
+
+    /// Whether Aeron has moved the segment here from another recording, of which the catalog keeps
+    /// no trace: its first two frames have the same field, which is neither one's checksum.
+    fn is_migrated(
+        &mut self,
+        segment: &dyn File,
+        recording: &Recording,
+        base: i64,
+    ) -> Option<bool> {
+        let mut window = FileWindow::new(segment, segment.length().ok()?, Vec::new());
+        let mut at = base.max(recording.start_position);
+        let mut next_session_id = || {
+            let offset = (at - base).cast_unsigned();
+            let header = Header::read(window.bytes(offset, HEADER_LENGTH).ok()??)?;
+            let (term, mtu) = (recording.term_buffer_length, recording.mtu_length);
+            header.is_valid_at(recording.frame_location(at), term, mtu).then_some(())?;
+            at += header.aligned_length();
+            let status = self.check(window.bytes(offset, header.stored_length()).ok()??, &header);
+            (status != PayloadStatus::Intact).then_some(header.session_id)
+        };
+        let (first, second) = (next_session_id()?, next_session_id()?);
+        Some(first == second && first != recording.session_id)
     }
 
     /// Checks a complete frame.
@@ -302,6 +330,19 @@ mod tests {
             let has_no_checksum =
                 probably_has_no_checksum(&mut window, &recording, positions, &mut check).unwrap();
             assert_eq!(has_no_checksum, expected, "{kinds:?}");
+        }
+    }
+
+    #[test]
+    fn a_segment_that_aeron_has_migrated_may_have_unknown_session_ids() {
+        for (session_id, checksum, expected) in
+            [(100, None, true), (5, None, false), (100, Some(Checksum::Crc32), false)]
+        {
+            let disk = Disk::new();
+            disk.write("0-0.rec", 0, &[0, 128].map(|at| frame(at, session_id, checksum)).concat());
+            let file = disk.files().open(&Path::new(DIRECTORY).join("0-0.rec")).unwrap();
+            let mut check = PayloadCheck::new(&recording(0), None);
+            assert_eq!(check.may_have_unknown_session_ids(&*file, &recording(0), 0), expected);
         }
     }
 

@@ -35,6 +35,7 @@ struct Replica {
 
 fn config() -> Config {
     let mut config = Config::default();
+    config.storage.switch_off_protection();
     config.storage.directory = DIRECTORY.into();
     config.storage.catalog_capacity = 4_096;
     config.storage.file_io_max_length = 65_536;

@@ -216,7 +216,7 @@ impl Reader {
         let has_checksum =
             open.checksums.as_ref().is_some_and(|checksums| checksums.has_checksum(position));
         if has_checksum
-            || !check.may_have_unknown_session_ids()
+            || !check.may_have_unknown_session_ids(&*open.file, recording, base)
             || flipped_byte(frame, header).is_some()
         {
             return Ok(true);

@@ -104,6 +104,17 @@ fn a_replay_of_a_live_recording_follows_it_to_its_end() {
 }
 
 #[test]
+fn a_replay_until_now_ends_while_its_recording_is_active() {
+    let mut fixture = Fixture::new(5, 1, |_| {});
+    let (mut publication, id) = fixture.record(0, IPC);
+    fixture.publish(&mut publication, 0..10);
+    fixture.await_recorded(0, id, publication.position());
+    let length = ReplayLength::UntilNow;
+    let parameters = ReplayParameters { length, ..ReplayParameters::default() };
+    assert_eq!(fixture.replay_with(0, id, &parameters).len(), 10);
+}
+
+#[test]
 fn a_bounded_replay_follows_its_limit_counter() {
     let mut fixture = Fixture::new(5, 1, |_| {});
     let (mut publication, id) = fixture.record(0, IPC);

@@ -23,6 +23,8 @@ const RECORDING_POSITION: CounterTypeId = CounterTypeId(100);
 pub(super) fn archive(options: &Options) -> Result<(), Failure> {
     let driver = start_driver(options)?;
     let mut config = archive::Config::default();
+    // Like the archive of Aeron, with which this one is compared.
+    config.storage.switch_off_protection();
     options.set_properties(|name, value| config.set(name, value))?;
     let (ports, now) = (os::ports(None)?, os::clock::now());
     let client_config = options.client_config()?;

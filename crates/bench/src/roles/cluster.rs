@@ -86,6 +86,11 @@ fn launch_member(options: &Options) -> Result<Node, Failure> {
     // Services without a name get the default one.
     settings.services = vec![String::new(); options.number("services")?];
     let mut config = settings.config()?;
+    if settings.profile == Profile::Reference {
+        // Like the members of Aeron, with which this one is compared.
+        config.archive.storage.switch_off_protection();
+        config.cluster.member.guards = false;
+    }
     options.set_properties(|name, value| config.set(name, value))?;
     let mut services: Vec<Box<dyn ClusteredService>> = Vec::new();
     for index in 0..settings.services.len() {

@@ -406,6 +406,7 @@ mod tests {
     fn config() -> Config {
         let mut config = Config::default();
         config.member.directory = PathBuf::from("/cluster");
+        config.member.guards = false;
         config
     }
 

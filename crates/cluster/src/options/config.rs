@@ -57,7 +57,7 @@ runtime::config! {
         /// Whether recording.log and node-state.dat have write-ahead logs (`coracle.cluster.wal`),
         /// with which torn writes and corruption are detected and repaired.
         // `coracle.cluster.guards` is the former name of this property: see `WAL_PROPERTY`.
-        guards: bool = false, "coracle.cluster.guards";
+        guards: bool = true, "coracle.cluster.guards";
         /// Length in bytes of the error log in the mark file.
         error_buffer_length: i32 = 1 << 20, "aeron.cluster.error.buffer.length";
     }

@@ -3,7 +3,6 @@
 
 use std::path::PathBuf;
 
-use archive::config::SyncLevel;
 use cluster::cluster_backup;
 use node::Config;
 use runtime::Nanos;
@@ -90,8 +89,7 @@ impl BackupConfiguration {
         // Drops the options that only members have. Some, such as the appointed leader, could be
         // invalid for a member list that contains only the backup.
         merged.options.properties.retain(|(name, _)| merged.given.has(name));
-        let mut config = merged.config()?;
-        sync_by_default(&mut config, &merged.given);
+        let config = merged.config()?;
         let backup = agent_options(&config, &merged.given)?;
         Ok(Self { config, backup, merged })
     }
@@ -127,17 +125,6 @@ impl BackupConfiguration {
         derived.insert(CONSENSUS_CHANNEL, (self.backup.consensus_channel.clone(), origin.clone()));
         derived.insert(CATCHUP_ENDPOINT, (self.backup.catchup_endpoint.clone(), origin));
         self.merged.given.configuration_with(&derived)
-    }
-}
-
-/// Lets the archive sync unless an option decides that, because a backup reports its copy as
-/// durable. Aeron's default is not to sync.
-fn sync_by_default(config: &mut Config, given: &GivenOptions) {
-    let storage = &mut config.archive.storage;
-    let levels = ["aeron.archive.file.sync.level", "aeron.archive.catalog.file.sync.level"];
-    if levels.iter().all(|level| given.last(level).is_none()) {
-        storage.file_sync_level = storage.file_sync_level.max(SyncLevel::Data);
-        storage.catalog_file_sync_level = storage.catalog_file_sync_level.max(SyncLevel::Data);
     }
 }
 
@@ -265,7 +252,9 @@ mod tests {
             (Nanos::from_secs(2), "/copy".into())
         );
         assert_eq!(config.driver.sockets.reserved_ports.show(), "0.0.0.0:7001 0.0.0.0:7002");
-        assert_eq!(config.archive.storage.file_sync_level, SyncLevel::Data);
+        let storage = &config.archive.storage;
+        assert!(storage.file_sync_level.kind().is_some() && storage.has_wal());
+        assert!(storage.record_checksum.is_some() && storage.replay_checksum.is_some());
     }
 
     #[test]

@@ -77,7 +77,7 @@ keys! {
     /// With `hosts`: first port of member 0. The ports of each further member begin 100 higher
     /// (docs/operating/hosts.md).
     base_port: u16 = "9000", "PORT";
-    /// Durability and failover time: `safe` or `aeron-defaults` (docs/operating/node.md).
+    /// Failover time and lengths: `safe` or `aeron-defaults` (docs/operating/node.md).
     profile: Profile = "safe", "PROFILE";
     /// `shared`: one thread for all parts, best on few cores. `dedicated`: one for the driver, one
     /// for the archive, one for consensus module and services.

@@ -22,9 +22,9 @@ pub fn growth_warning(config: &Config, is_typed: Option<bool>) -> Option<String>
     };
     let levels = [storage.file_sync_level, storage.catalog_file_sync_level];
     let is_synced = levels.iter().all(|level| level.kind().is_some());
-    let profile = if is_synced { "" } else { "profile = \"safe\", " };
+    let syncs = if is_synced { "" } else { "both sync levels of the archive to 1, " };
     Some(format!(
-        "the log grows for ever, because {cause}: set {profile}{keys} (docs/operating/snapshots.md)"
+        "the log grows for ever, because {cause}: set {syncs}{keys} (docs/operating/snapshots.md)"
     ))
 }
 
@@ -60,8 +60,7 @@ mod tests {
 
     fn config(options: &[(&str, &str)]) -> Config {
         let mut config = Config::default();
-        let syncs = ["aeron.archive.file.sync.level", "aeron.archive.catalog.file.sync.level"];
-        for (name, text) in syncs.map(|name| (name, "1")).iter().chain(options) {
+        for (name, text) in options {
             config.set(name, text).unwrap();
         }
         config
@@ -80,7 +79,7 @@ mod tests {
         assert_eq!(keys(&[(KEEP, "2"), (INTERVAL, "1h")], None), None);
         assert_eq!(keys(&[(KEEP, "2"), (INTERVAL, "0")], Some(true)).unwrap(), length);
         assert!(keys(&[(KEEP, "2")], None).unwrap().ends_with("unless the service is typed"));
-        assert!(growth_warning(&Config::default(), None).unwrap().contains("profile = \"safe\""));
+        assert!(keys(&[("aeron.archive.file.sync.level", "0")], None).unwrap().contains("sync"));
     }
 
     #[test]

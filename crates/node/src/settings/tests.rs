@@ -3,6 +3,9 @@ use std::path::Path;
 use runtime::Nanos;
 use wire::position::StreamId;
 
+use archive::checksum::Checksum;
+use archive::config::SyncLevel;
+
 use super::*;
 
 fn base_settings() -> Settings {
@@ -73,7 +76,7 @@ fn reading_the_secrets_keeps_options_that_a_program_has_changed() {
 }
 
 #[test]
-fn profile_safe_syncs_and_profile_aeron_defaults_does_not() {
+fn both_profiles_sync_and_differ_in_timeouts_and_lengths() {
     let safe = base_settings().config().unwrap();
     let storage = &safe.archive.storage;
     assert_eq!(storage.file_sync_level, SyncLevel::Data);
@@ -87,6 +90,8 @@ fn profile_safe_syncs_and_profile_aeron_defaults_does_not() {
         ..archive::config::StorageConfig::default()
     };
     assert_eq!(defaults.archive.storage, storage);
+    assert!(storage.file_sync_level == SyncLevel::Data && storage.record_checksum.is_some());
+    assert!(storage.has_wal() && defaults.cluster.member.guards);
     assert_eq!(defaults.driver.terms, driver::config::TermConfig::default());
     assert_eq!(defaults.cluster.timeouts, cluster::config::TimeoutsConfig::default());
     assert_eq!(defaults.cluster.channels.log_channel, "aeron:udp?term-length=64m");
@@ -197,7 +202,7 @@ fn a_renamed_option_may_not_have_two_values() {
         Settings { properties: properties.to_vec(), ..base_settings() }.config()
     };
     // `guards` is the former name of the option `wal`.
-    assert!(!config("false").unwrap().archive.storage.guards);
+    assert!(!config("false").unwrap().archive.storage.has_wal());
     let expected = "coracle.archive.wal=false: coracle.archive.guards=true sets the same option: \
                     give only one of them";
     assert_eq!(config("true").unwrap_err().to_string(), expected);
@@ -253,7 +258,7 @@ fn old_snapshots_are_removed_only_by_a_node_that_syncs() {
     let mut settings = Settings::new("/node", 0, members);
     settings.properties.push(("coracle.cluster.keep.snapshots".to_string(), "2".to_string()));
     assert!(settings.config().is_ok());
-    settings.profile = Profile::Reference;
+    settings.properties.push(("aeron.archive.file.sync.level".to_string(), "0".to_string()));
     let error = settings.config().unwrap_err().to_string();
     assert!(error.starts_with("coracle.cluster.keep.snapshots=2: without syncs"), "{error}");
 }

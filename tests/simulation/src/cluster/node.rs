@@ -403,7 +403,7 @@ fn config_for(
     storage.record_checksum = plan.checksums.then_some(Checksum::Crc32c);
     storage.replay_checksum = storage.record_checksum;
     // `guards` is the former name of the option `wal`.
-    storage.guards = plan.has_wal();
+    storage.guards = Some(plan.has_wal());
     let module = &mut config.cluster;
     module.member.error_buffer_length = 64 << 10;
     module.member.guards = plan.has_wal();

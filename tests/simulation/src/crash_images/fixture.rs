@@ -47,6 +47,7 @@ pub(super) struct Fixture<Fact> {
 /// Archive options of every run. Data is synced before it is acknowledged.
 pub(super) fn config(has_checksums: bool) -> archive::Config {
     let mut config = archive::Config::default();
+    config.storage.switch_off_protection();
     config.storage.directory = PathBuf::from(DIRECTORY);
     config.storage.segment_file_length = SEGMENT_LENGTH as i32;
     config.storage.file_io_max_length = 64 << 10;
@@ -56,7 +57,7 @@ pub(super) fn config(has_checksums: bool) -> archive::Config {
     config.storage.record_checksum = has_checksums.then_some(archive::checksum::Checksum::Crc32c);
     // `guards` is the former name of the option `coracle.archive.wal`. It turns on the write-ahead
     // log of the catalog, and checksums of frame headers.
-    config.storage.guards = has_checksums;
+    config.storage.guards = Some(has_checksums);
     config.control.channel = "aeron:udp?endpoint=10.0.0.1:8010".to_string();
     config.access.encryption = Some(driver::config::Encryption::Off);
     config

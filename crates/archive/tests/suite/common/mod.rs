@@ -348,9 +348,19 @@ impl Fixture {
             length: ReplayLength::Follow,
             ..ReplayParameters::default()
         };
+        self.replay_with(site, recording_id, &parameters)
+    }
+
+    /// The messages of a replay that ends by itself.
+    pub fn replay_with(
+        &mut self,
+        site: usize,
+        recording_id: i64,
+        parameters: &ReplayParameters,
+    ) -> Vec<Vec<u8>> {
         let stream_id = StreamId(7_777);
         let replay = self
-            .request(site, |it| it.replay(recording_id, "aeron:ipc", stream_id, &parameters))
+            .request(site, |it| it.replay(recording_id, "aeron:ipc", stream_id, parameters))
             .unwrap();
         let channel = format!("aeron:ipc?session-id={}", replay.session_id().0);
         let mut pending = self.sites[site].client.add_subscription(&channel, stream_id);

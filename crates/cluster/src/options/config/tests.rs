@@ -107,9 +107,9 @@ fn a_heartbeat_interval_of_0_is_refused() {
 fn write_ahead_logs_are_switched_on_by_either_name_of_the_option() {
     for name in ["coracle.cluster.wal", "coracle.cluster.guards"] {
         let mut config = Config::default();
-        config.set(name, "true").unwrap();
+        config.set(name, "false").unwrap();
         // The field still has the former name of the option.
-        assert!(config.member.guards);
+        assert!(!config.member.guards);
         assert!(Config::options().iter().any(|row| row.property == name));
     }
 }

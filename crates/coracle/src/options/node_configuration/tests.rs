@@ -175,7 +175,7 @@ fn the_printed_configuration_has_the_value_and_the_origin_of_every_option() {
         "coracle.cluster.secret.file=/etc/secret  [node.toml:5]",
         "aeron.cluster.max.sessions=7  [a.properties:1]",
         "aeron.cluster.member.id=1  [--member-id]",
-        "coracle.archive.wal=true  [profile safe]",
+        "aeron.cluster.leader.heartbeat.timeout=400ms  [profile safe]",
         "aeron.cluster.ingress.channel=aeron:udp  [default for nodes]",
         "aeron.cluster.clock=ms  [default]",
     ] {
@@ -196,7 +196,7 @@ fn errors_name_the_line_and_the_cause() {
         ("aeron.threading.mode=FAST", "aeron.threading.mode=FAST: "),
         ("coracle.standby.of=", "coracle.standby.of is empty"),
         ("aeron.cluster.service.count=99", "aeron.cluster.service.count=99: expected 0 to 10"),
-        ("aeron.archive.file.sync.level=1", "aeron.archive.catalog.file.sync.level must not be"),
+        ("aeron.archive.file.sync.level=2", "aeron.archive.catalog.file.sync.level must not be"),
         ("aeron.mtu.length=1400", "aeron.mtu.length=1400: expected"),
         (
             "aeron.cluster.consensus.module.extension=x",

@@ -84,7 +84,7 @@ fn a_renamed_option_may_not_have_two_values() {
         let mut config = archive::Config::default();
         let mut given = GivenOptions::read(&sources, &aeron::ARCHIVE, Vec::new()).unwrap();
         let result = given.apply(|name, value| config.set(name, value));
-        result.map(|()| config.storage.guards).map_err(|error| error.to_string())
+        result.map(|()| config.storage.has_wal()).map_err(|error| error.to_string())
     };
     assert_eq!(apply("true"), Ok(true));
     let error = apply("false").unwrap_err();

@@ -74,7 +74,7 @@ fn random_settings(rng: &mut Rng) -> (String, bool) {
     }
     let term_length = (64 << 10) << rng.below(5);
     let mut settings = format!("term-lengths {term_length} {term_length}");
-    // The files of the profile `aeron-defaults`.
+    // The files of Aeron's defaults.
     settings += if is_safe { "" } else { "\nsync none\nchecksums no" };
     settings.extend(options.iter().map(|(name, value)| format!("\noption {name} {value}")));
     (settings, level.map_or(is_safe, |level| level != "0"))
