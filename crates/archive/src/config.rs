@@ -95,8 +95,8 @@ runtime::config! {
         /// Checksum written into each recorded frame: CRC-32 or CRC-32C; if empty, no checksum.
         record_checksum: Option<Checksum> = Some(Checksum::Crc32c),
             "aeron.archive.record.checksum";
-        /// Checksum verified for each replayed frame that has one: CRC-32 or CRC-32C; if empty, none
-        /// is verified.
+        /// Checksum verified for each replayed frame that has one: CRC-32 or CRC-32C; if empty,
+        /// none is verified.
         replay_checksum: Option<Checksum> = Some(Checksum::Crc32c),
             "aeron.archive.replay.checksum";
         /// Whether the catalog has a write-ahead log (`coracle.archive.wal`) and segments have

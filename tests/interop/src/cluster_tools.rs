@@ -257,7 +257,7 @@ fn aeron_tool_changes_files(context: &TestContext) -> Result<String, String> {
     run("describe", &["CONSENSUS_MODULE", "CONTAINER"])?;
     run("errors", &[])?;
     run("recording-log", &["isValid=true"])?;
-    // The command changes nothing if the entries are in order. Its exit code depends on the release.
+    // The command changes nothing if the entries are in order. Its exit code varies by release.
     let unsorted = std::fs::read(cluster.join("recording.log")).map_err(|it| it.to_string())?;
     let output = run("sort-recording-log", &[]);
     if std::fs::read(cluster.join("recording.log")).ok() != Some(unsorted) {

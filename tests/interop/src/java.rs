@@ -40,8 +40,8 @@ pub(crate) struct Java {
 }
 
 impl Java {
-    /// Finds or downloads the jar, unless the user has named a `later` one, and compiles the classes
-    /// of `tests/interop/java` into `work`.
+    /// Finds or downloads the jar, unless the user has named a `later` one, and compiles the
+    /// classes of `tests/interop/java` into `work`.
     ///
     /// # Errors
     /// A program or the jar is missing on this machine, or a class does not compile.

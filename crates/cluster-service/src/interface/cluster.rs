@@ -391,7 +391,7 @@ impl<'a> Cluster<'a> {
         self.try_offer(message).inspect_err(|error| self.requests.record_refusal(*error))
     }
 
-    /// Like [`Cluster::offer`], for a service that expects the error: the error log does not get it.
+    /// Like [`Cluster::offer`], for a service that expects the error: it is not logged.
     ///
     /// # Errors
     /// As [`Cluster::offer`].
