@@ -1,5 +1,5 @@
 //! Runs your service on several servers, so that it continues when one of them fails. All of them
-//! execute the same log of messages, which Raft replicates. Compatible with Aeron 1.51.
+//! execute the same log of messages, which Raft replicates. Compatible with Aeron 1.47.
 //!
 //! # A service and its client
 //!

@@ -39,7 +39,7 @@ use crate::system::SystemCounters;
 /// Version of the control protocol that clients read from a system counter: 1.0.0.
 const CONTROL_PROTOCOL_VERSION: cnc::PackedVersion = cnc::PackedVersion::new(1, 0, 0);
 /// The version in the system counter `Version`, 1.53.0: the layout of shared memory follows the
-/// source of that version of Aeron. The interoperability tests run Aeron 1.51.
+/// source of that version of Aeron. The interoperability tests run Aeron 1.47.
 const SOFTWARE_VERSION: cnc::PackedVersion = cnc::PackedVersion::new(1, 53, 0);
 
 /// Why a driver could not be started.
