@@ -3,7 +3,8 @@
 //! | path | content |
 //! |---|---|
 //! | `programs` | the services that open `data`, and their clients. Edit them as the changelog tells users to; never edit `data` |
-//! | `programs/7e0deba9` | a typed service and its client, which must compile with that commit too. `.ci/upgrade` runs both builds in one cluster |
+//! | `programs/7e0deba9` | a typed service and its client, which have made `data/typed` |
+//! | `programs/8b892fff` | `bank.rs` is a typed service and its client, and must compile with that commit too. `next.rs` adds its next version. `.ci/upgrade` runs both builds in one cluster |
 //! | `programs/944dc6bf` | the example `history` of that commit, with a table on disk |
 //! | `data/node` | the directory of a member that ran the first version, and was killed after a snapshot and further messages |
 //! | `data/cluster` | the directories of two of three members, and of their backup, from the last version without identities of logs. All have purged their logs |

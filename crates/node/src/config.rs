@@ -350,6 +350,7 @@ impl Config {
         self.archive_client.control_channel.clone_from(&control.local_channel);
         self.archive_client.control_stream_id = control.local_stream_id;
         self.cluster.other_archives_stream = Some(StreamId(control.stream_id));
+        self.cluster.is_log_synced = self.is_synced();
         let storage = &self.archive.storage;
         self.cluster.archive_storage = Some(StorageLimit {
             path: storage.directory.clone(),

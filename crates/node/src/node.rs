@@ -146,7 +146,7 @@ pub fn launch(
     let archive_authenticator = archive.access.authenticator();
     let archive = archive::launch(archive, archive_client, archive_authenticator, ports, now);
     let mut archive = archive.inspect_err(|_| close_driver(&mut driver, now))?;
-    if config.cluster.snapshots.keep > 0 {
+    if config.cluster.snapshots.keep > 0 || config.cluster.follows_logged_keep() {
         archive.end_stalled_replays();
     }
     let launcher = ModuleLauncher {

@@ -87,6 +87,8 @@ impl Nodes {
         settings.properties.push(("aeron.cluster.max.sessions".into(), "200".into()));
         // The hosts are simulated.
         settings.properties.push(("coracle.encryption.mode".into(), "off".into()));
+        // Members that lag are to execute the log, which a purge would replace by a snapshot.
+        settings.properties.push(("coracle.cluster.keep.snapshots".into(), "0".into()));
         settings.properties.extend(self.setup.properties.iter().cloned());
         settings
     }

@@ -12,7 +12,7 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     request: super::Arguments,
     /// Change a limit on all members, such as key_bytes=1g or key_time=10m. It stays until the
-    /// program's constant for it changes.
+    /// value `default` goes back to the program's constant.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_limit)]
     set: Option<(Limit, u64)>,
 }

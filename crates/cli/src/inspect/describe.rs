@@ -164,18 +164,14 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
 
 fn format(consensus: &ConsensusStatus) -> String {
     let Some(format) = consensus.format else { return String::new() };
-    let remark = if format < coracle::wire::cluster::rules::FINGERPRINTS_FORMAT.into() {
-        ": releases are not checked against the past until `coracle activate`"
-    } else if consensus.holds_output {
-        ", and answers wait for fingerprints: builds differ, or a handler has failed"
-    } else if format < coracle::wire::cluster::rules::RUNNING_TIME_FORMAT.into() {
-        ": idempotency keys age during an outage until `coracle activate`"
-    } else if format < coracle::wire::cluster::rules::FORMAT.into() {
-        ": a typed service ends at a panic until `coracle activate`"
-    } else {
-        ""
+    let remark = match consensus.holds_output {
+        true => ", and answers wait for fingerprints: builds differ, or a handler has failed",
+        false => "",
     };
-    format!("format     {format}{remark}\n")
+    let (wait, seconds) = (consensus.activation_wait, consensus.activation_delay_s);
+    let awaited = coracle::cluster::fingerprints::awaited_text(wait, seconds);
+    let awaited = awaited.map(|it| format!("activation {it}\n")).unwrap_or_default();
+    format!("format     {format}{remark}\n{awaited}")
 }
 
 fn clock(consensus: &ConsensusStatus) -> String {

@@ -49,7 +49,10 @@ fn change_limits(members: &mut Members, client: &Shop) {
     assert!(on_leader(members, "limits", "--set key_bytes=1k").unwrap().contains("key_bytes=1k"));
     assert_eq!(send_keys(client, 2), 0);
     (0..3).for_each(|id| members.restart(id, "roomy"));
-    until(|| members.tool("limits node0").unwrap().contains("key_bytes=1m"));
+    let both = "key_bytes=1k (set by an operator; the program has 1m)";
+    until(|| members.tool("limits node0").unwrap().contains(both));
+    assert_eq!(send_keys(client, 2), 0);
+    assert!(members.remotely("limits --set key_bytes=default").unwrap().contains("key_bytes=1m\n"));
     assert_eq!(client.query(&()), Ok((executed + 20, 1)));
     assert_eq!(send_keys(client, 3), 20);
     println!("limits were changed by an operator and by a program");

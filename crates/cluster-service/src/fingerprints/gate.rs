@@ -3,7 +3,7 @@
 use wire::cluster::fingerprint::{
     Failed, Fingerprint, Marker, Receipt, SnapshotFingerprint, StateVote,
 };
-use wire::cluster::rules::FORMAT;
+use wire::cluster::rules::{FORMAT, revision_of};
 use wire::position::Position;
 
 /// What a service has computed up to a position.
@@ -42,6 +42,9 @@ pub struct Gate {
     has_snapshot: bool,
     /// 0 while the log has no markers.
     format: i32,
+    /// These two are kept for the consensus module, which reads no markers.
+    keep_snapshots: i32,
+    waited_s: i32,
     /// The build for which the gate is open; 0 for none.
     released_build: i64,
     /// The build that may have answered commands before the last marker which are not confirmed.
@@ -199,7 +202,7 @@ impl Gate {
     pub const fn before_entry(&mut self) {
         if self.awaits_marker {
             (self.format, self.released_build, self.answered_by) = (0, 0, 0);
-            self.awaits_marker = false;
+            (self.awaits_marker, self.waited_s) = (false, 0);
         }
     }
 
@@ -263,6 +266,7 @@ impl Gate {
         (self.format, self.awaits_marker) = (self.format.max(marker.format), false);
         (self.marker, self.has_hash) = (Some((position, state)), state.hash.is_some());
         self.precedes_shutdown = marker.precedes_shutdown;
+        (self.keep_snapshots, self.waited_s) = (marker.keep_snapshots, marker.waited_s);
         self.refuted
             .filter(|_| marker.holds && self.answered_by == self.receipt_build)
             .map_or(Ok(()), Err)
@@ -320,6 +324,11 @@ impl Gate {
             is_new: !self.has_snapshot && self.last_command == Position(0),
             is_witness: !self.has_hash || [0, self.build].contains(&self.answered_by),
             has_receipt: self.receipt_build == self.answered_by && self.refuted.is_none(),
+            newest_revision: revision_of(FORMAT.cast_signed()),
+            keep_snapshots: self.keep_snapshots,
+            waited_s: self.waited_s,
+            holds_format: false,
+            older_copy_age_s: -1,
         }
     }
 
@@ -332,6 +341,9 @@ impl Gate {
             released_build: self.released_build,
             format: self.format,
             is_of_shutdown: self.precedes_shutdown,
+            revision: revision_of(self.format),
+            keep_snapshots: self.keep_snapshots,
+            waited_s: self.waited_s,
         })
     }
 
@@ -339,6 +351,7 @@ impl Gate {
     pub const fn restore(&mut self, record: &SnapshotFingerprint) {
         (self.format, self.released_build) = (record.format, record.released_build);
         self.last_build = record.released_build;
+        (self.keep_snapshots, self.waited_s) = (record.keep_snapshots, record.waited_s);
     }
 
     /// The own build.
@@ -360,7 +373,7 @@ mod tests {
     }
 
     fn mark(gate: &mut Gate, position: i64, holds: bool, hash: i64) -> bool {
-        let marker = Marker { format: 4, holds, precedes_shutdown: false };
+        let marker = Marker { holds, ..Marker::of_format(4) };
         gate.on_marker(&marker, Position(position), state(hash)).is_ok()
     }
 
@@ -422,6 +435,16 @@ mod tests {
         assert!(mark(&mut gate, 400, false, 2) && confirm(&mut gate, 400, 2, A));
         gate.on_command(Position(500));
         assert!(mark(&mut gate, 600, true, 3));
+    }
+
+    #[test]
+    fn a_snapshot_keeps_what_the_last_marker_says_about_purges_and_the_wait() {
+        let (mut gate, mut restored) = (gate(A, None), Gate::new(A, None));
+        let marker = Marker { keep_snapshots: 3, waited_s: 7, ..Marker::of_format(8) };
+        gate.on_marker(&marker, Position(400), state(1)).unwrap();
+        restored.restore(&gate.record().unwrap());
+        let vote = restored.vote(Position(400));
+        assert_eq!((vote.keep_snapshots, vote.waited_s), (3, 7));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use runtime::point::is_bug_injected;
 use wire::cluster::fingerprint::{
     Fingerprint, FingerprintMessage, Marker, Receipt, SnapshotFingerprint, StateVote,
 };
-use wire::cluster::rules::{FORMAT, RUNNING_TIME_FORMAT};
+use wire::cluster::rules::{FORMAT, RUNNING_TIME_FORMAT, revision_of};
 use wire::cluster::state_hash::StateHash;
 use wire::position::Position;
 
@@ -72,7 +72,7 @@ impl Host {
         &mut self,
         record: SnapshotFingerprint,
     ) -> Result<(), String> {
-        check_format(record.format)?;
+        check_format(record.format, record.revision)?;
         self.gate.restore(&record);
         self.loaded = Some(record);
         let position = self.event.position.0;
@@ -175,7 +175,7 @@ impl Host {
     }
 
     fn on_marker(&mut self, marker: &Marker) -> Result<(), String> {
-        check_format(marker.format)?;
+        check_format(marker.format, marker.revision)?;
         if marker.format >= RUNNING_TIME_FORMAT.cast_signed() {
             self.timeline.begin_announcements(self.event.millis());
         }
@@ -254,9 +254,17 @@ impl Host {
     }
 }
 
-fn check_format(format: i32) -> Result<(), String> {
-    match format > FORMAT.cast_signed() {
-        true => Err(format!("format {format} is in force: start a later version of Coracle")),
-        false => Ok(()),
+fn check_format(format: i32, revision: i32) -> Result<(), String> {
+    let own = revision_of(format);
+    if format > FORMAT.cast_signed() {
+        Err(format!("format {format} is in force: start a later version of Coracle"))
+    } else if revision == own {
+        Ok(())
+    } else {
+        Err(format!(
+            "this data has revision {revision} of format {format}, and this build reads only \
+             revision {own}: the format was not final between two releases. Start the build that \
+             has written the data, or begin a new cluster"
+        ))
     }
 }

@@ -166,7 +166,7 @@ mod tests {
         let mut ahead = ReadAhead { is_on: true, ..ReadAhead::default() };
         let timer = TimerEvent { leadership_term_id: 0, correlation_id: 1, timestamp: 0 };
         ahead.push(&encoded(&timer), Position(64), 0);
-        let marker = Marker { format: 6, holds: false, precedes_shutdown: false };
+        let marker = Marker::of_format(6);
         ahead.push(&encoded(&marker), Position(128), 0);
         ahead
     }

@@ -48,7 +48,7 @@ impl Host {
 #[cfg(test)]
 mod tests {
     use wire::cluster::feed::encoded;
-    use wire::cluster::fingerprint::Marker;
+    use wire::cluster::fingerprint::{Marker, SnapshotFingerprint};
     use wire::cluster::log::{ClusterAction, ClusterActionRequest};
     use wire::position::Position;
 
@@ -90,7 +90,7 @@ mod tests {
         let mut host = Host::new(Box::new(Idle), &Config::default());
         act(&mut host, ClusterAction::Suspend, START);
         host.tail.push(START, b"event");
-        let marker = Marker { format, holds: false, precedes_shutdown: false };
+        let marker = Marker::of_format(format);
         host.on_log(&encoded(&marker), Position(0), None).unwrap();
         host
     }
@@ -103,6 +103,19 @@ mod tests {
         pending.messages().try_fold(LoadProgress::Start, read).unwrap();
         restored.on_start();
         restored
+    }
+
+    #[test]
+    fn the_log_and_the_snapshots_of_another_revision_are_refused() {
+        let (mut host, marker) = (host(9), Marker::of_format(9));
+        let record = restored(&host).gate.record().unwrap();
+        for revision in [0, marker.revision + 1] {
+            let of_log = host.on_own_entry(&encoded(&Marker { revision, ..marker }));
+            let of_snapshot =
+                host.on_snapshot_fingerprint(SnapshotFingerprint { revision, ..record });
+            assert_eq!(of_log, of_snapshot);
+            assert!(of_log.unwrap_err().contains(&format!("has revision {revision} of format 9")));
+        }
     }
 
     #[test]

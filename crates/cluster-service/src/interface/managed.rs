@@ -218,6 +218,7 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         format: service.format().cast_signed(),
         member_id: -1,
         cluster_id: -1,
+        standby_rules: 0,
         limits: &state.limits.iter().flat_map(|it| it.to_bytes()).collect::<Vec<_>>(),
         refusal: &refusal.as_bytes()[..refusal.len().min(REFUSAL_LENGTH_MAX)],
     };

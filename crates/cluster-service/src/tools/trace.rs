@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use wire::cluster::CloseReason;
-use wire::cluster::rules::Signal;
+use wire::cluster::rules::{Limit, Signal};
 use wire::numbered::batch::Batch;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
@@ -109,6 +109,9 @@ impl LogEvent {
                 }
                 Some(Signal::Constant(limit, value)) => {
                     format!("the leader's program has {} = {value}", limit.name())
+                }
+                Some(Signal::SetLimit(limit, Limit::DEFAULT)) => {
+                    format!("an operator sets {} back to the program's value", limit.name())
                 }
                 Some(Signal::SetLimit(limit, value)) => {
                     format!("an operator sets {} = {value}", limit.name())

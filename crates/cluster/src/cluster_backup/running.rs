@@ -287,12 +287,17 @@ impl Running {
             Phase::Connect(ref it) => {
                 is_silent || matches!(it.archive, ArchiveSession::Unconfirmed(_))
             }
-            Phase::Follow(_, next_query) => is_silent || now.mono >= next_query,
+            Phase::Follow(_, next_query) => {
+                is_silent || now.mono >= next_query || self.feed.iter().any(|it| it.has_new_rules)
+            }
             _ => is_silent,
         };
         let begins = self.search.is_none() && is_due && now.mono >= self.next_search;
         if begins && matches!(self.phase, Phase::Disconnected) {
             self.set_state(State::Query);
+        }
+        if let Some(feed) = self.feed.as_mut().filter(|_| begins) {
+            feed.has_new_rules = false;
         }
         if !begins && self.search.is_none() {
             // Discards late replies, which would hold up those to the next search.
@@ -304,6 +309,7 @@ impl Running {
             credentials: self.archive_config.secret.bytes(),
             handle: &self.client.handle(),
             attempts: &self.attempts,
+            rules: self.feed.as_ref().and_then(|it| it.newest_rules),
             current: match &self.phase {
                 Phase::Connect(connecting) => Some(&connecting.source),
                 _ => self.connection.as_ref().map(|connection| &connection.source),

@@ -11,6 +11,7 @@ use wire::position::StreamId;
 use super::Config;
 use super::attempts::Attempts;
 use crate::snapshots::remote::{BackupError, Query, Source};
+use crate::transport::peers::request::with_standby;
 
 /// How often the queries are repeated.
 const REPEAT_INTERVAL: Nanos = Nanos::from_millis(250);
@@ -48,6 +49,8 @@ pub(super) struct SearchContext<'a> {
     pub(super) attempts: &'a Attempts,
     /// The member from which the backup copies now.
     pub(super) current: Option<&'a Source>,
+    /// The newest rules of a standby's typed service, which a switch has to respect.
+    pub(super) rules: Option<i32>,
 }
 
 impl Search {
@@ -156,8 +159,7 @@ impl Search {
     fn ask(&mut self, endpoint: String, context: &SearchContext<'_>, now: Now) {
         self.unasked.retain(|it| *it != endpoint);
         if !self.has_asked(&endpoint) {
-            let SearchContext { config, credentials, handle, .. } = context;
-            let query = begin_query(&endpoint, config, credentials, handle, now);
+            let query = begin_query(&endpoint, context, now);
             self.asked.push(AskedMember { endpoint, query, reply: None });
         }
     }
@@ -193,12 +195,14 @@ impl AskedMember {
 
 fn begin_query(
     endpoint: &str,
-    config: &Config,
-    credentials: &[u8],
-    handle: &Handle,
+    SearchContext { config, credentials, handle, rules, .. }: &SearchContext<'_>,
     now: Now,
 ) -> Result<Query, BackupError> {
-    let replies = (&config.consensus_uri()?, StreamId(config.consensus_stream_id));
+    let channel = match *rules {
+        Some(rules) => with_standby(config.consensus_uri()?, rules, config.interval),
+        None => config.consensus_uri()?,
+    };
+    let replies = (&channel, StreamId(config.consensus_stream_id));
     let deadline = now.mono + config.response_timeout;
     Query::with_reply_channel(replies, endpoint, credentials, handle, deadline)
 }

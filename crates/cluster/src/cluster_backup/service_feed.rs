@@ -22,6 +22,7 @@ use wire::cluster::Role;
 use wire::cluster::feed::FeedSources;
 use wire::cluster::files::{FileRequest, TableReport};
 use wire::cluster::fingerprint::ReloadWanted;
+use wire::cluster::rules::RulesReport;
 use wire::cluster::service::JoinLog;
 use wire::cluster::snapshot_join::JoinPhase;
 use wire::message::Message;
@@ -119,6 +120,9 @@ pub(super) struct ServiceFeed {
     /// Whether a container has asked from where to copy events.
     wants_sources: bool,
     wants_reload: bool,
+    /// Those of a typed service, and whether no query has told them to the members yet.
+    pub(super) newest_rules: Option<i32>,
+    pub(super) has_new_rules: bool,
     pub(super) tables: ServiceTables,
     /// The encoded requests of containers for files, until they are taken.
     file_requests: Vec<Vec<u8>>,
@@ -166,6 +170,8 @@ impl ServiceFeed {
             missing_acks: 0,
             wants_sources: false,
             wants_reload: false,
+            newest_rules: None,
+            has_new_rules: false,
             tables: ServiceTables::default(),
             file_requests: Vec::new(),
             state: State::Waiting(None),
@@ -274,6 +280,9 @@ impl ServiceFeed {
             let bytes = fragment.payload();
             self.wants_sources |= FeedSources::decode(bytes).is_ok();
             self.wants_reload |= ReloadWanted::decode(bytes).is_ok();
+            if let Ok(RulesReport { newest_rules, .. }) = RulesReport::decode(bytes) {
+                self.has_new_rules |= self.newest_rules.replace(newest_rules) != Some(newest_rules);
+            }
             TableReport::decode(bytes).iter().for_each(|it| self.tables.on_report(it));
             if FileRequest::decode(bytes).is_ok() {
                 self.file_requests.push(bytes.to_vec());

@@ -61,7 +61,7 @@ features! { |member, start|
     clocks: clocks::Clocks => default();
     transfer: transfer::Transfer => new(member, start.now);
     state_hash: state_hash::StateHashes => default();
-    fingerprints: fingerprints::Fingerprints => default();
+    fingerprints: fingerprints::Fingerprints => new(member, start.now);
     rules: rules::Rules => new(start.ports);
     members: members::MemberLists => start(member, start.lists, start.now);
     replacement: replacement::ReplacementExchange => from(start.replacements);

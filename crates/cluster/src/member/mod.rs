@@ -24,6 +24,7 @@ use wire::position::Position;
 
 use crate::features::progress::service_positions::ServicePositions;
 use crate::features::retention::status::Status;
+use crate::features::rules::Standbys;
 use crate::files::persist::Persister;
 use crate::log::archive::LogArchive;
 use crate::options::config::{Config, Settings};
@@ -92,6 +93,7 @@ pub(crate) struct Facts {
     /// The leader begins no snapshot before this time. Otherwise the messages that have waited
     /// through the last one could wait through any number of further ones.
     pub(crate) next_snapshot_at: Nanos,
+    pub(crate) standbys: Standbys,
     service_positions: ServicePositions,
 }
 

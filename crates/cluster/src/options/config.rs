@@ -8,15 +8,16 @@ use std::path::PathBuf;
 
 use consensus::{MemberId, TimeUnit, Timeouts};
 use runtime::Nanos;
-use runtime::config::{OptionRow, Setting, SettingError};
+use runtime::config::{Interval, OptionRow, Setting, SettingError};
 use wire::bytes::SemanticVersion;
 use wire::position::StreamId;
-use wire::uri::{ChannelUri, UriError};
+use wire::uri::ChannelUri;
 
 pub(crate) use crate::features::disk_space::StorageLimit;
 use crate::features::retention::config::SnapshotConfig;
 use crate::options::channels;
-use crate::options::members::{self, ClusterMember, MembersError};
+pub use crate::options::config_error::ConfigError;
+use crate::options::members::{self, ClusterMember};
 
 /// Maximum number of services of a member: the key of the recovery counter has no space for more.
 pub const SERVICE_COUNT_MAX: i32 = 10;
@@ -46,6 +47,11 @@ runtime::config! {
         /// Whether this member fetches a snapshot from another member if its log ends before the
         /// leader's log begins. The snapshot replaces this member's log and snapshots.
         joins_from_snapshot: bool = true, "coracle.cluster.join.from.snapshot";
+        /// Whether this member keeps every leader from activating a newer format by itself.
+        holds_format: bool = false, "coracle.cluster.hold.format";
+        /// For how long all members must have known a newer format before the leader activates it.
+        activation_delay: Interval = Interval(Nanos::from_secs(24 * 3_600)),
+            "coracle.cluster.activation.delay";
         /// Directory of the member's files, such as recording.log and node-state.dat.
         directory: PathBuf = PathBuf::from("aeron-cluster"), "aeron.cluster.dir";
         /// Directory of the services' mark files; if empty, `aeron.cluster.dir`.
@@ -232,7 +238,7 @@ pub struct Config {
     /// Directory of the member's archive, and the threshold for low disk space. With `None`, free
     /// space is not checked.
     pub archive_storage: Option<StorageLimit>,
-    /// Whether the member's archive is known to sync the log.
+    /// Whether the member's archive is known to sync the log and its catalog.
     pub is_log_synced: bool,
     /// Stream on which the archives of other members receive requests. `None`: the same as that of
     /// this member's archive, as in Aeron.
@@ -269,58 +275,6 @@ impl Default for Config {
             joins_without_older_terms: false,
         }
     }
-}
-
-/// Why a configuration is refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigError {
-    /// A required option is empty.
-    #[error("{0} must be set")]
-    Missing(&'static str),
-    /// An invalid channel.
-    #[error("{property}: {cause}")]
-    Channel {
-        /// The option.
-        property: &'static str,
-        /// The parser's error.
-        cause: UriError,
-    },
-    /// See [`MembersError`].
-    #[error("aeron.cluster.members: {0}")]
-    Members(#[from] MembersError),
-    /// The option names a member that `aeron.cluster.members` does not list.
-    #[error("{property}={id} is not among the members")]
-    Stranger {
-        /// The option.
-        property: &'static str,
-        /// The member.
-        id: i32,
-    },
-    /// The log channel has parameters that set a position.
-    #[error("aeron.cluster.log.channel must not contain init-term-id, term-id or term-offset")]
-    LogPosition,
-    /// A number out of its bounds.
-    #[error("{property}={value}: expected {low} to {high}")]
-    Range {
-        /// The option.
-        property: &'static str,
-        /// Its value.
-        value: i32,
-        /// The lowest allowed.
-        low: i32,
-        /// The highest allowed.
-        high: i32,
-    },
-    /// `longer` is less than `factor` times `shorter`, or `shorter` is 0.
-    #[error("{longer} must be at least {factor} times {shorter}, and {shorter} more than 0")]
-    Timeouts {
-        /// The option with the longer time.
-        longer: &'static str,
-        /// The smallest allowed ratio.
-        factor: i64,
-        /// The option with the shorter time.
-        shorter: &'static str,
-    },
 }
 
 /// The parsed members and channels, and the configuration of the core (crate `consensus`).

@@ -2,4 +2,5 @@
 
 pub mod channels;
 pub mod config;
+mod config_error;
 pub mod members;

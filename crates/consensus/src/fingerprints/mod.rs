@@ -7,6 +7,7 @@
 //! [`Recorder`] decides, and knows nothing else of the core, so that a model check can run it
 //! beside the containers' side of the protocol. This file connects it with the rest of the core.
 
+mod activation;
 mod recorder;
 mod votes;
 
@@ -14,6 +15,7 @@ use wire::cluster::fingerprint::FingerprintMessage;
 use wire::cluster::rules::Signal;
 use wire::time::{Nanos, Now};
 
+pub use activation::{Awaited, FormatOptions};
 pub use recorder::{Entry, Intent, Recorder};
 pub use votes::Doubt;
 
@@ -135,6 +137,9 @@ impl Consensus {
             ctx.fingerprints.activate_common_format(now.mono);
         }
         let intent = if is_handing_over { Intent::HandOver } else { ctx.intent() };
+        if intent == Intent::Serve && ctx.control.state == ModuleState::Active {
+            ctx.fingerprints.advance_wait(ctx.members.iter().map(|it| it.id), now.mono);
+        }
         let mut count = 0;
         while let Some(entry) = ctx.fingerprints.next_entry(intent, ctx.log.published, now.mono) {
             // Markers and fingerprints have no time stamp, so they leave the log's time as it is.
@@ -172,5 +177,13 @@ impl<'a> Status<'a> {
     #[must_use]
     pub const fn fingerprints(self) -> &'a Recorder {
         &self.0.ctx.fingerprints
+    }
+
+    /// What the newest format waits for, and the rest of the delay; `None` if it is in force.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaited_for_format(self, now: Nanos) -> Option<(Awaited, Nanos)> {
+        let ctx = &self.0.ctx;
+        ctx.fingerprints.awaited(ctx.members.iter().map(|it| it.id), self.0.leads(), now)
     }
 }

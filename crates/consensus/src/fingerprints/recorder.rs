@@ -3,11 +3,14 @@
 use alloc::collections::VecDeque;
 
 use wire::cluster::fingerprint::{Failed, Fingerprint, Marker, StateVote};
-use wire::cluster::rules::{FAILURES_FORMAT, FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT};
+use wire::cluster::rules::{
+    DEFAULTS_FORMAT, FAILURES_FORMAT, FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT,
+};
 use wire::position::Position;
 use wire::time::Nanos;
 
 use super::FingerprintRule;
+use super::activation::{Awaited, FormatOptions, Wait};
 use super::votes::{Doubt, Votes};
 use crate::interface::id::MemberId;
 
@@ -72,6 +75,9 @@ struct Term {
     /// Whether the log had no command when the term began.
     is_new: bool,
     is_format_due: bool,
+    /// For the markers: see [`Marker::keep_snapshots`].
+    keep_snapshots: i32,
+    wait: Wait,
     /// Whether output waits for fingerprints.
     is_holding: bool,
     round: Option<Round>,
@@ -91,14 +97,27 @@ pub struct Recorder {
     failures: VecDeque<Failed>,
     /// The output of that service waits for a marker after this position.
     failed_at: Position,
+    options: FormatOptions,
+    /// When an older backup or standby has last asked this member.
+    older_copy_at: Option<Nanos>,
 }
 
 impl Recorder {
     /// For a member that has no votes yet.
     #[must_use]
     pub fn new(own_id: MemberId, member_count: usize, service_count: usize) -> Self {
-        let (term, failures, failed_at) = Default::default();
-        Self { votes: Votes::new(own_id, member_count, service_count), term, failures, failed_at }
+        let votes = Votes::new(own_id, member_count, service_count);
+        let (term, failures, failed_at, options, older_copy_at) = Default::default();
+        Self { votes, term, failures, failed_at, options, older_copy_at }
+    }
+
+    pub(crate) const fn set_options(&mut self, options: FormatOptions) {
+        self.options = options;
+    }
+
+    /// A backup or standby that lacks the newest format has asked this member.
+    pub(crate) const fn on_older_copy(&mut self, now: Nanos) {
+        self.older_copy_at = Some(now);
     }
 
     /// From now on, only the votes of these members count.
@@ -138,6 +157,24 @@ impl Recorder {
         self.votes.all_own()
     }
 
+    /// The same, with what the other members have to know about this one.
+    pub fn votes_to_send(&self, now: Nanos) -> impl Iterator<Item = StateVote> + Clone {
+        let age_s = |at: Nanos| ((now - at).as_millis() / 1_000).try_into().unwrap_or(i32::MAX);
+        let (holds_format, older_copy_age_s) =
+            (self.options.is_held, self.older_copy_at.map_or(-1, age_s));
+        self.own_votes().map(move |it| StateVote { holds_format, older_copy_age_s, ..*it })
+    }
+
+    /// How many snapshots the executed log tells members to keep; 0 for no purges.
+    #[must_use]
+    pub fn logged_keep_snapshots(&self) -> u32 {
+        self.own_votes().map(|it| it.keep_snapshots).fold(0, i32::max).cast_unsigned()
+    }
+
+    fn logged_wait_s(&self) -> i32 {
+        self.own_votes().map(|it| it.waited_s).min().unwrap_or(0).max(0)
+    }
+
     /// This member has begun a term. Its services have voted after the last entry before it.
     pub fn begin_term(&mut self, now: Nanos) {
         let own = || self.votes.all_own();
@@ -148,6 +185,8 @@ impl Recorder {
             logged_format: format,
             is_new: own().all(|it| it.is_new) && own().any(|it| it.has_hash),
             is_holding: own().any(|it| it.released_position < i64::MAX),
+            keep_snapshots: self.logged_keep_snapshots().cast_signed(),
+            wait: Wait::resume(self.logged_wait_s(), now),
             ..Term::default()
         };
         self.votes.is_witness_waived = false;
@@ -190,14 +229,48 @@ impl Recorder {
         self.activate_format(FORMAT);
     }
 
-    /// For a new cluster: puts the newest format in force that ends no member which is heard.
+    /// As the leader: counts the time in which `members` know the newest format, and activates it
+    /// once that is long enough.
+    #[inline]
+    pub(crate) fn advance_wait(&mut self, members: impl Iterator<Item = MemberId>, now: Nanos) {
+        if self.has_newest_format() || !self.term.wait.is_check_due(now) {
+            return;
+        }
+        let survey = self.votes.survey(self.votes_to_send(now), members, now);
+        let is_over = self.term.wait.advance(&survey, self.options.delay, now);
+        if is_over && self.own_votes().any(|it| it.has_hash) {
+            self.activate();
+        }
+    }
+
+    /// What the newest format waits for, and the rest of the delay; `None` if it is in force.
+    pub(crate) fn awaited(
+        &self,
+        members: impl Iterator<Item = MemberId>,
+        leads: bool,
+        now: Nanos,
+    ) -> Option<(Awaited, Nanos)> {
+        self.own_votes().find(|it| it.format < FORMAT.cast_signed())?;
+        let logged = Nanos::from_secs(self.logged_wait_s().into());
+        let (delay, waited) =
+            (self.options.delay, if leads { self.term.wait.waited } else { logged });
+        let survey = self.votes.survey(self.votes_to_send(now), members, now);
+        Some((survey.awaited(delay), (delay - waited).max(Nanos(0))))
+    }
+
+    /// For a new cluster: puts the newest format in force that ends no member which is heard. This
+    /// is the only time at which a log begins to ask for purges.
     pub(crate) fn activate_common_format(&mut self, now: Nanos) {
         self.activate_format(self.votes.common_format(now).max(FINGERPRINTS_FORMAT));
+        if self.term.format >= DEFAULTS_FORMAT && self.own_votes().any(|it| it.is_typed) {
+            self.term.keep_snapshots = self.options.keep_snapshots.try_into().unwrap_or(i32::MAX);
+        }
     }
 
     fn activate_format(&mut self, format: u32) {
         let signalled = self.term.is_active.then(|| self.signalled_format());
         self.term.format = self.term.format.max(format);
+        self.term.wait.next_s = 0;
         let is_typed = self.own_votes().any(|it| it.is_typed);
         self.term.is_format_due |= is_typed && signalled != Some(self.signalled_format());
         if !self.term.is_active {
@@ -273,9 +346,11 @@ impl Recorder {
             return Some(entry);
         }
         (self.marker_due(intent, do_builds_differ) <= now).then_some(Entry::Marker(Marker {
-            format: self.term.format.cast_signed(),
             holds: self.term.is_holding || do_builds_differ,
             precedes_shutdown: intent == Intent::Shutdown,
+            keep_snapshots: self.term.keep_snapshots,
+            waited_s: self.term.wait.next_s,
+            ..Marker::of_format(self.term.format.cast_signed())
         }))
     }
 
@@ -295,6 +370,7 @@ impl Recorder {
             (Entry::Format, _) => term.is_format_due = false,
             (Entry::Marker(marker), round) => {
                 (term.is_holding, term.logged_format) = (marker.holds, term.format);
+                term.wait.logged_s = marker.waited_s;
                 *round = Some(Round {
                     position,
                     began: now,
@@ -362,7 +438,7 @@ impl Recorder {
 
     fn marker_due(&self, intent: Intent, do_builds_differ: bool) -> Nanos {
         const AT_ONCE: Nanos = Nanos(i64::MIN);
-        let Term { is_holding, spacing, end: (end, quiet_since), .. } = self.term;
+        let Term { is_holding, spacing, end: (end, quiet_since), wait, .. } = self.term;
         let Some(round) = self.term.round else { return AT_ONCE };
         let has_events = round.quiet_end != end;
         match intent {
@@ -374,6 +450,7 @@ impl Recorder {
             _ if !self.is_complete(&round) => Nanos::MAX,
             _ if is_holding && (has_events || !do_builds_differ) => AT_ONCE,
             _ if self.failed_at > round.position => AT_ONCE,
+            Intent::Serve if wait.next_s != wait.logged_s => AT_ONCE,
             _ if !has_events => Nanos::MAX,
             Intent::Snapshot | Intent::Shutdown => AT_ONCE,
             Intent::HandOver => Nanos::MAX,

@@ -8,6 +8,7 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use super::FingerprintRule;
+use super::activation::Survey;
 use crate::interface::id::MemberId;
 
 /// After this time without a report, a member may be down or have another program.
@@ -93,16 +94,33 @@ impl Votes {
 
     /// The newest format that all services which are heard know.
     pub(super) fn common_format(&self, now: Nanos) -> u32 {
-        let known = self.fresh(now).map(|it| u32::try_from(it.vote.newest_format).unwrap_or(0));
-        known.fold(FORMAT, u32::min)
+        self.fresh(now).map(|it| it.vote.known_format()).fold(FORMAT, u32::min)
     }
 
     /// Whether all services of this member are heard, and know `format`.
     pub(super) fn knows_format(&self, member: MemberId, format: u32, now: Nanos) -> bool {
-        let knows = |it: &&Heard| {
-            it.vote.member_id == member.0 && it.vote.newest_format >= format.cast_signed()
-        };
+        let knows = |it: &&Heard| it.vote.member_id == member.0 && it.vote.known_format() >= format;
         self.fresh(now).filter(knows).count() == self.service_count as usize
+    }
+
+    /// `own` are the votes of this member, with the fields that its module sets.
+    pub(super) fn survey(
+        &self,
+        own: impl Iterator<Item = StateVote> + Clone,
+        mut members: impl Iterator<Item = MemberId>,
+        now: Nanos,
+    ) -> Survey {
+        let others = self.fresh(now).map(|it| it.vote).filter(|it| it.member_id != self.own_id.0);
+        let all = own.chain(others);
+        let asked = all.clone().filter(|it| it.older_copy_age_s >= 0);
+        Survey {
+            held_by: all.clone().find(|it| it.holds_format).map(|it| MemberId(it.member_id)),
+            lacking: members.find(|id| !self.knows_format(*id, FORMAT, now)),
+            has_older_member: self.common_format(now) < FORMAT,
+            older_copy: asked
+                .map(|it| (Nanos::from_secs(it.older_copy_age_s.into()), MemberId(it.member_id)))
+                .min(),
+        }
     }
 
     pub(super) fn do_builds_differ(&self, now: Nanos) -> bool {

@@ -11,6 +11,7 @@ use wire::cluster::transfer::{MemberTransfer, TransferAck};
 use wire::position::Position;
 use wire::time::Now;
 
+use crate::fingerprints::FormatOptions;
 use crate::{
     ClusterSessionId, Consensus, Introduction, LogIdentity, MemberId, Observation, RecordingId,
 };
@@ -80,6 +81,10 @@ pub enum Extension<'a> {
     Failed(Failed),
     /// An operator accepts the state of a quorum in which no build can vouch for the last answers.
     WitnessWaived,
+    /// The options of this member that concern formats. Precedes the first vote.
+    FormatOptions(FormatOptions),
+    /// A backup or standby that lacks the newest format has asked this member.
+    OlderCopy,
     /// The wall clock of another member.
     Clock(ClockReport),
     /// The members that the log wants. An election makes them the voters.
@@ -135,6 +140,8 @@ impl Consensus {
                 }
             }
             Extension::WitnessWaived => self.ctx.fingerprints.waive_witness(),
+            Extension::FormatOptions(options) => self.ctx.fingerprints.set_options(options),
+            Extension::OlderCopy => self.ctx.fingerprints.on_older_copy(now.mono),
             Extension::Clock(report) => self.on_clock_report(&report, now),
             Extension::WantedMembers { members, is_in_force } => {
                 self.want_members(members, is_in_force);

@@ -330,6 +330,16 @@ pub struct ConsensusStatus {
     /// The format in force; `None` unless a service of this version has a state hash.
     #[serde(default)]
     pub format: Option<i64>,
+    /// What a newer format waits for: the value of the counter 957, or 0.
+    #[serde(default)]
+    pub activation_wait: i64,
+    /// For how many more seconds all members have to know that format.
+    #[serde(default)]
+    pub activation_delay_s: i64,
+    /// How many snapshots this member keeps because its log asks for purges, or 0; `None` if the
+    /// log does not decide that.
+    #[serde(default)]
+    pub logged_keep_snapshots: Option<i64>,
     /// Whether answers wait for fingerprints, as they do while the members run different builds.
     #[serde(default)]
     pub holds_output: bool,

@@ -124,7 +124,11 @@ keys! {
     /// A typed service has `follower` by default.
     snapshot_by: SnapshotBy = "all", "all|follower", sets &[retention::BY];
     /// Keep this many snapshots. Remove older ones, and the log before the oldest kept one.
-    keep_snapshots: u32 = "keep all but old default snapshots", "COUNT", sets &[retention::KEEP];
+    keep_snapshots: u32 = "3 in a new typed cluster that syncs; otherwise no purges", "COUNT",
+        sets &[retention::KEEP];
+    /// Keep the way back open after an upgrade: no leader activates a newer format by itself
+    /// (docs/operating/upgrade.md).
+    hold_format: bool = "false", "true|false", sets &["coracle.cluster.hold.format"];
     /// Keep this many bytes of the events of a service (docs/services/feed.md).
     feed_size: u64 = "4g", "SIZE", sets &["coracle.feed.size"];
     /// Keep events for this long.

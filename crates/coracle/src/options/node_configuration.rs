@@ -196,7 +196,8 @@ impl NodeConfiguration {
         // Services in other processes are unknown.
         let are_all_here =
             usize::try_from(config.cluster.member.service_count) == Ok(services.len());
-        let growth = growth_warning(&config, (is_typed || are_all_here).then_some(is_typed));
+        let known_typed = (is_typed || are_all_here).then_some(is_typed);
+        let growth = growth_warning(&config, known_typed, standby_of.is_none());
         config.read_secrets(&os::read_only::read)?;
         exposed_secret(&config).iter().for_each(|warning| standby::report(warning));
         let ports = os::ports(None)?;

@@ -6,25 +6,34 @@ use node::Config;
 use crate::options::properties::DerivedValues;
 
 /// Returns a warning if nothing purges the log of this node, with the keys to set. `is_typed` is
-/// `None` if the caller does not know the service.
+/// `None` if the caller does not know the service. `may_log_purge` is false if the caller knows
+/// that the log asks for no purges.
 #[must_use]
-pub fn growth_warning(config: &Config, is_typed: Option<bool>) -> Option<String> {
-    let (snapshots, storage) = (&config.cluster.snapshots, &config.archive.storage);
+pub fn growth_warning(
+    config: &Config,
+    is_typed: Option<bool>,
+    may_log_purge: bool,
+) -> Option<String> {
+    let snapshots = &config.cluster.snapshots;
+    let follows_log = may_log_purge && config.cluster.follows_logged_keep();
+    let is_purged = snapshots.keep > 0 || follows_log && is_typed == Some(true);
     let is_default = snapshots.default_schedule().is_some();
     let is_scheduled = snapshots.is_scheduled() || is_default && is_typed == Some(true);
     let unless = if is_default && is_typed.is_none() { " unless the service is typed" } else { "" };
     let schedule = format!("snapshot_log_length = \"1g\"{unless}");
-    let (cause, keys) = match (snapshots.keep > 0, is_scheduled) {
+    let (cause, keys) = match (is_purged, is_scheduled) {
         (true, true) => return None,
         (true, false) => ("only snapshots on request shorten it", schedule),
         (false, true) => ("nothing purges it", "keep_snapshots = 3".to_string()),
         (false, false) => ("nothing purges it", format!("keep_snapshots = 3, and {schedule}")),
     };
-    let levels = [storage.file_sync_level, storage.catalog_file_sync_level];
-    let is_synced = levels.iter().all(|level| level.kind().is_some());
+    let is_synced = config.cluster.is_log_synced;
     let syncs = if is_synced { "" } else { "both sync levels of the archive to 1, " };
+    let is_open = follows_log && is_typed.is_none();
+    let condition = if is_open { "unless the cluster is typed and new, " } else { "" };
     Some(format!(
-        "the log grows for ever, because {cause}: set {syncs}{keys} (docs/operating/snapshots.md)"
+        "{condition}the log grows for ever, because {cause}: set {syncs}{keys} \
+         (docs/operating/snapshots.md)"
     ))
 }
 
@@ -69,7 +78,7 @@ mod tests {
     #[test]
     fn the_warning_names_exactly_the_keys_that_are_missing() {
         let keys = |options: &[(&str, &str)], is_typed| {
-            let text = growth_warning(&config(options), is_typed)?;
+            let text = growth_warning(&config(options), is_typed, false)?;
             Some(text.split_once(": set ").unwrap().1.split_once(" (").unwrap().0.to_string())
         };
         let (keep, length) = ("keep_snapshots = 3", "snapshot_log_length = \"1g\"");
@@ -79,7 +88,10 @@ mod tests {
         assert_eq!(keys(&[(KEEP, "2"), (INTERVAL, "1h")], None), None);
         assert_eq!(keys(&[(KEEP, "2"), (INTERVAL, "0")], Some(true)).unwrap(), length);
         assert!(keys(&[(KEEP, "2")], None).unwrap().ends_with("unless the service is typed"));
-        assert!(keys(&[("aeron.archive.file.sync.level", "0")], None).unwrap().contains("sync"));
+        assert_eq!(growth_warning(&config(&[]), Some(true), true), None);
+        assert!(growth_warning(&config(&[(KEEP, "0")]), Some(true), true).is_some());
+        let unsynced = config(&[("aeron.archive.file.sync.level", "0")]);
+        assert!(growth_warning(&unsynced, Some(true), true).unwrap().contains("sync levels"));
     }
 
     #[test]

@@ -92,7 +92,7 @@ impl Nodes {
         std::fs::create_dir_all(&directory).unwrap();
         let mut this = Self { directory, base_port, nodes: Default::default() };
         this.start(&[0, 1, 2], FIRST);
-        until(|| (0..3).all(|id| this.control(id).value_of_type(FORMAT.type_id) == Some(8)));
+        until(|| (0..3).all(|id| this.control(id).value_of_type(FORMAT.type_id) == Some(9)));
         this
     }
 

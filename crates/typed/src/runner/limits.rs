@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{Limit, LimitState};
+use wire::cluster::rules::{DEFAULTS_FORMAT, Limit, LimitState};
 
 use super::Runner;
 use crate::Options;
@@ -16,20 +16,35 @@ const KEY_TIME_WITH_DISK: Duration = Duration::from_secs(24 * 3600);
 #[serde(deny_unknown_fields)]
 pub(super) struct LoggedLimit {
     value: u64,
-    /// The last constant of a leader's program. An operator's value stays until that changes.
+    /// The last constant of a leader's program.
     constant: Option<u64>,
+    /// Whether an operator has set the value, so that no constant replaces it. Before format 9 it
+    /// is false, and neither record nor hash has it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_set: bool,
 }
 
 impl Runner {
     pub(super) fn on_constant(&mut self, limit: Limit, value: u64) {
-        if self.logged(limit).and_then(|it| it.constant) != Some(value) {
-            self.log_limit(limit, LoggedLimit { value, constant: Some(value) });
+        let (logged, constant) = (self.logged(limit), Some(value));
+        if logged.and_then(|it| it.constant) == constant {
+            return;
         }
+        // A value that an operator has set before format 9 shows only by its difference.
+        let is_set = |it: &LoggedLimit| it.is_set || it.constant != Some(it.value);
+        let set = logged.filter(|it| self.head.format >= DEFAULTS_FORMAT && is_set(it));
+        let value = set.map_or(value, |it| it.value);
+        self.log_limit(limit, LoggedLimit { value, constant, is_set: set.is_some() });
     }
 
     pub(super) fn on_set_limit(&mut self, limit: Limit, value: u64) {
         let constant = self.logged(limit).and_then(|it| it.constant);
-        self.log_limit(limit, LoggedLimit { value, constant });
+        let is_set = self.head.format >= DEFAULTS_FORMAT;
+        if !is_set || value != Limit::DEFAULT {
+            self.log_limit(limit, LoggedLimit { value, constant, is_set });
+        } else if let Some(value) = constant {
+            self.log_limit(limit, LoggedLimit { value, constant, is_set: false });
+        }
     }
 
     /// A limit that the log has not named yet has the constant of this program.

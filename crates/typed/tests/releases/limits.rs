@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use wire::cluster::rules::{Limit, Signal};
+use wire::cluster::rules::{DEFAULTS_FORMAT, Limit, Signal};
 
 use crate::member::{Member, program};
 use crate::shop::first::Shop;
@@ -80,7 +80,27 @@ fn another_constant_changes_the_future_and_not_the_past() {
 }
 
 #[test]
-fn the_value_of_an_operator_stays_until_the_constant_changes() {
+fn the_value_of_an_operator_outlasts_other_constants_until_it_is_taken_back() {
+    for (format, set) in [(8, 50_000), (DEFAULTS_FORMAT, 50_000), (DEFAULTS_FORMAT, 2_000)] {
+        let mut member = Member::new(program::<Counter<2_000>>, format);
+        member.signal(Signal::Constant(Limit::KeyBytes, 2_000));
+        member.signal(Signal::SetLimit(Limit::KeyBytes, set));
+        member.signal(Signal::Format(DEFAULTS_FORMAT));
+        let snapshot = member.snapshot(false);
+        let mut member = member.start(program::<Counter<3_000>>, Some(&snapshot), &[]).unwrap();
+        for constant in [50_000, 3_000] {
+            member.signal(Signal::Constant(Limit::KeyBytes, constant));
+            assert_eq!(key_bytes(&mut member), set);
+        }
+        member.signal(Signal::SetLimit(Limit::KeyBytes, Limit::DEFAULT));
+        assert_eq!(key_bytes(&mut member), 3_000);
+        member.signal(Signal::Constant(Limit::KeyBytes, 4_000));
+        assert_eq!(key_bytes(&mut member), 4_000);
+    }
+}
+
+#[test]
+fn before_format_9_the_value_of_an_operator_stays_until_the_constant_changes() {
     let mut member = Member::new(program::<Counter<2_000>>, 4);
     member.signal(Signal::Constant(Limit::KeyBytes, 2_000));
     member.signal(Signal::SetLimit(Limit::KeyBytes, 50_000));

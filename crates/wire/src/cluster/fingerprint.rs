@@ -1,6 +1,7 @@
 //! Entries and messages by which the log records what it has led to
 //! (docs/internals/fingerprints.md). Aeron and earlier versions of Coracle skip them.
 
+use crate::cluster::rules::revision_of;
 use crate::message::messages;
 
 messages! {
@@ -15,6 +16,12 @@ messages! {
             holds: bool,
             /// The snapshot of a shutdown follows.
             precedes_shutdown: bool,
+            /// The [revision](revision_of) of the format.
+            revision: i32 = 0,
+            /// How many snapshots members keep unless their options say it; 0 for no purges.
+            keep_snapshots: i32 = 0,
+            /// For how many seconds all members have known the next format.
+            waited_s: i32 = 0,
         }
         /// An entry of the log: the hash that a quorum had at the last marker.
         Fingerprint = 1901 {
@@ -51,6 +58,16 @@ messages! {
             is_witness: bool,
             /// The service has come to the state in which that other build stopped on this member.
             has_receipt: bool,
+            /// The revision of `newest_format`.
+            newest_revision: i32 = 0,
+            /// As in the last marker.
+            keep_snapshots: i32 = 0,
+            /// As in the last marker.
+            waited_s: i32 = 0,
+            /// The options of this member forbid that a leader activates a format by itself.
+            holds_format: bool = false,
+            /// Seconds since an older backup or standby has asked this member; -1 if none has.
+            older_copy_age_s: i32 = -1,
         }
         /// In the container's part of a snapshot.
         SnapshotFingerprint = 1903 {
@@ -61,6 +78,10 @@ messages! {
             released_build: i64,
             format: i32,
             is_of_shutdown: bool,
+            /// This field and the next two are those of the last marker.
+            revision: i32 = 0,
+            keep_snapshots: i32 = 0,
+            waited_s: i32 = 0,
         }
         /// Handlers that have panicked before a marker. A service sends it to its consensus module
         /// before its vote. In the log it precedes the fingerprint, and binds every program.
@@ -78,9 +99,25 @@ messages! {
     }
 }
 
+impl Marker {
+    /// A marker that only names a format, in the revision of this build.
+    #[must_use]
+    pub const fn of_format(format: i32) -> Self {
+        let (holds, precedes_shutdown, revision) = (false, false, revision_of(format));
+        Self { format, holds, precedes_shutdown, revision, keep_snapshots: 0, waited_s: 0 }
+    }
+}
+
 impl StateVote {
     /// A flag in `rules`: handlers have failed before the marker, and no fingerprint covers that.
     pub const HAS_FAILURES: i32 = i32::MIN;
+
+    /// The newest format that the sender reads as this build writes it.
+    #[must_use]
+    pub fn known_format(&self) -> u32 {
+        let is_other_revision = self.newest_revision != revision_of(self.newest_format);
+        u32::try_from(self.newest_format).unwrap_or(0).saturating_sub(is_other_revision.into())
+    }
 }
 
 impl Failed {

@@ -26,6 +26,9 @@ pub const RANDOM_FORMAT: u32 = 8;
 /// The first format whose log says which defaults a cluster and a version of its service follow.
 #[doc(hidden)]
 pub const DEFAULTS_FORMAT: u32 = 9;
+/// Raise this with each change of what format 9 stores or computes, until its sample data is
+/// committed. A build refuses the logs and snapshots of any other revision.
+const DEFAULTS_REVISION: i32 = 1;
 /// How many [`Signal::Secret`]s make a new secret.
 #[doc(hidden)]
 pub const SECRET_PARTS: usize = 3;
@@ -43,6 +46,12 @@ const SIGNAL: u8 = 0xC8;
 /// Fills the byte above a part of a secret, so that few ids of other timers look like one.
 const SECRET_TAG: i64 = 0x5E << 48;
 const SECRET_MASK: u64 = (1 << 48) - 1;
+
+/// The revision of a format that this build writes and reads; 0 if the format has none.
+#[must_use]
+pub const fn revision_of(format: i32) -> i32 {
+    if format == DEFAULTS_FORMAT.cast_signed() { DEFAULTS_REVISION } else { 0 }
+}
 
 messages! {
     /// From a service to its consensus module, from there to the other members, and from those to
@@ -79,6 +88,8 @@ messages! {
             format: i32,
             member_id: i32,
             cluster_id: i32,
+            /// The lowest `newest_rules` of the standbys that ask this member; 0 for none.
+            standby_rules: i32 = 0,
         } [limits, refusal]
         /// From format 8 on it follows each [`ReleaseReport`], and only to the consensus module.
         SecretReport = 1702 { is_wanted: bool }
@@ -137,6 +148,8 @@ impl Limit {
     ];
     /// The highest value that a signal can carry. For bytes it means that there is no limit.
     pub const VALUE_MAX: u64 = (1 << 48) - 1;
+    /// No limit allows this value. An operator sets it to go back to the program's constant.
+    pub const DEFAULT: u64 = 0;
 
     /// The name for operators and in snapshots.
     #[must_use]
@@ -314,6 +327,7 @@ mod tests {
             format: 4,
             member_id: 0,
             cluster_id: 0,
+            standby_rules: 0,
             limits,
             refusal: &[],
         };

@@ -3,15 +3,13 @@
 //! ```text
 //! meter FILE.toml         runs a member; with METER_RULES=1, one that has only the first rules
 //! meter client MEMBERS    executes the lines of its input: see `execute_line`
-//! meter reader MEMBERS    the same without a session, so that a follower answers queries
 //! ```
 
-#![allow(clippy::print_stdout, clippy::disallowed_methods)] // The client prints, and has threads.
+#![allow(clippy::print_stdout, clippy::disallowed_methods)] // The client reads and prints.
 
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::net::IpAddr;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -27,7 +25,6 @@ use serde::{Deserialize, Serialize};
 /// Stored keys must not expire, however much later a test opens them.
 const KEY_TIME: Duration = Duration::from_secs(200 * 365 * 24 * 3600);
 const READINGS_PER_QUERY: usize = 100;
-const LOAD_THREADS: u64 = 4;
 
 /// The readings that this process has executed, which shows whether it began at a snapshot. It is
 /// no part of the state, and publishes no other data.
@@ -208,8 +205,8 @@ impl Service for Meter {
 
 type Outcome = Result<(), Box<dyn Error>>;
 
-fn run_client(members: &str, is_read_only: bool) -> Outcome {
-    let options = ConnectOptions::new().driver(DriverChoice::Embedded).read_only(is_read_only);
+fn run_client(members: &str) -> Outcome {
+    let options = ConnectOptions::new().driver(DriverChoice::Embedded);
     let wait = Duration::from_secs(60);
     let client = Client::connect_with(members, options.connect_timeout(wait).timeout(wait))?;
     let client = client.with_codec(Codec::Json);
@@ -233,7 +230,6 @@ fn execute_line(client: &Client<Meter>, line: &str) -> Outcome {
         ["executed"] => client.query(&Query::Executed)?,
         ["state"] => return print_state(client),
         ["events"] => return print_events(client),
-        ["load", first, end_file] => return load(client, first.parse()?, Path::new(end_file)),
         _ => return Err(format!("{line}: no such command").into()),
     };
     println!("{answer}");
@@ -273,30 +269,9 @@ fn print_events(client: &Client<Meter>) -> Outcome {
     }
 }
 
-/// Records until `end_file` exists. Prints each answer, and after it the value that was sent.
-fn load(client: &Client<Meter>, first: u64, end_file: &Path) -> Outcome {
-    let send = |thread: u64| -> Result<(), ClientError> {
-        let ids = (0..).map(|round| first + round * LOAD_THREADS + thread);
-        for id in ids.take_while(|_| !end_file.exists()) {
-            let value = (id.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 11) as f64 / 2_f64.powi(53);
-            println!("{} {value:?}", record(client, id, value)?);
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Ok(())
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..LOAD_THREADS).map(|it| scope.spawn(move || send(it))).collect();
-        threads
-            .into_iter()
-            .try_for_each(|it| Ok(it.join().map_err(|_| "a thread has panicked")??))
-    })
-}
-
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     match &std::env::args().skip(1).collect::<Vec<_>>()[..] {
-        [role, members] if role == "client" || role == "reader" => {
-            run_client(members, role == "reader").map(|()| ExitCode::SUCCESS)
-        }
+        [role, members] if role == "client" => run_client(members).map(|()| ExitCode::SUCCESS),
         _ if std::env::var("METER_RULES").is_ok_and(|it| it == "1") => {
             Ok(coracle::typed::run::<FirstMeter>())
         }

@@ -413,6 +413,10 @@ fn config_for(
     module.limits.max_sessions = 64;
     module.channels.has_elastic_clients = true;
     module.snapshots = plan.snapshots.clone();
+    if !plan.joins {
+        // A member that a purge of a new typed cluster has passed could not come back.
+        module.snapshots.default_keep = 0;
+    }
     module.timeouts.session_timeout = Nanos::from_secs(5);
     for (property, text) in &plan.properties {
         config.set(property, text).map_err(|error| error.to_string())?;

@@ -105,6 +105,10 @@ impl Scenario {
         if !self.plan.has_shop {
             self.plan.has_old_format = rng.chance(0.4);
             self.plan.earlier = EarlierMembers::draw(&self.plan, requested, &mut rng);
+            if self.plan.has_old_format && rng.chance(0.5) {
+                // The leader then activates the newest format by itself, among the faults.
+                self.plan.properties.push(("coracle.cluster.activation.delay".into(), "5s".into()));
+            }
             return;
         }
         // The main service must not have rules too, because a node has at most one typed service.

@@ -22,7 +22,7 @@ use coracle::wire::cluster::files::tables_folder;
 use coracle::wire::cluster::fingerprint::{Failed, SnapshotFingerprint};
 use coracle::wire::cluster::log::Log;
 use coracle::wire::cluster::query::encode_into;
-use coracle::wire::cluster::rules::Signal;
+use coracle::wire::cluster::rules::{Signal, revision_of};
 use coracle::wire::cluster::snapshot::{SnapshotMark, SnapshotMarker, SnapshotRecord};
 use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
 use coracle::wire::message::Message as _;
@@ -191,7 +191,8 @@ impl Source {
             *is_of_container &= marker.mark != SnapshotMark::End;
         }
         match SnapshotFingerprint::decode(message).ok().filter(|_| *is_of_container) {
-            Some(_) if self.ignores_fingerprints => None,
+            // The record of another revision stays, so that the program refuses the snapshot.
+            Some(it) if self.ignores_fingerprints && it.revision == revision_of(it.format) => None,
             Some(record) if self.assumes_shutdown => {
                 let mut bytes = Vec::new();
                 encode_into(&SnapshotFingerprint { is_of_shutdown: true, ..record }, &mut bytes);

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use coracle::cluster::retention::counters::SnapshotCounter;
 use coracle::cluster::rules::RULES;
 use coracle::cluster_control::ClusterControl;
 use coracle::node::Config;
@@ -82,11 +83,12 @@ pub(super) fn check_file_system(directory: &Path) -> Verdict {
 pub(super) fn check_growth(config: &Config) -> Verdict {
     let control =
         ClusterControl::open(&config.driver.directory.path, config.cluster.member.cluster_id);
-    let rules = control.ok().and_then(|it| it.value_of_type(RULES.type_id));
-    match coracle::growth_warning(config, rules.map(|_| true)) {
+    let value = |type_id| control.as_ref().ok()?.value_of_type(type_id);
+    let logged = value(SnapshotCounter::LoggedKeep.type_id());
+    match coracle::growth_warning(config, value(RULES.type_id).map(|_| true), logged != Some(0)) {
         Some(text) => Verdict::Warning(text),
         None => {
-            let count = config.cluster.snapshots.keep;
+            let count = logged.unwrap_or_else(|| config.cluster.snapshots.keep.into());
             Verdict::Ok(format!("the log before the newest {count} snapshots is purged"))
         }
     }

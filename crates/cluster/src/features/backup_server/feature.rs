@@ -2,7 +2,7 @@
 //! [`Backups`]. Also passes this member's state, which is
 //! needed for the replies.
 
-use consensus::{ClusterSessionId, ElectionState, MemberId, ModuleState};
+use consensus::{ClusterSessionId, ElectionState, Extension, MemberId, ModuleState};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::egress::EventCode;
 use wire::cluster::files::FileRequest;
@@ -75,6 +75,12 @@ impl Feature for Backups {
         }
         let report = |text| member.errors.report(Event::NotAnswered(text));
         let done = self.advance(&status, &mut *member.clients.authenticator, now, report);
+        for program in self.programs.drain(..) {
+            if program.is_older {
+                member.core.handle_extension(now, Extension::OlderCopy);
+            }
+            member.facts.standbys.on_query(program, now.mono);
+        }
         let next = if self.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };
         Ok(files.and(Work::done(done).due(next)))
     }

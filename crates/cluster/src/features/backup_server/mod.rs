@@ -27,7 +27,7 @@ pub use reply::MemberStatus;
 
 use crate::files::identity::{QUERY_VERSION, report};
 use crate::transport::authentication::Authenticator;
-use request::{FromBackup, Request};
+use request::{CopyProgram, FromBackup, Request};
 use session::{OMITS_TABLES, Reply, Session};
 
 /// Maximum number of requests that wait for their replies. Further ones are dropped, and their
@@ -50,6 +50,8 @@ pub struct Backups {
     committed: Position,
     recorded: Position,
     buffer: Vec<u8>,
+    /// Of the senders whose queries the last pass has answered.
+    programs: Vec<CopyProgram>,
 }
 
 /// The sender of a request, and the publication for the reply.
@@ -61,6 +63,8 @@ struct Requester {
     is_member: bool,
     /// Whether the response to its query gets the identity of the log as a trailer.
     wants_identity: bool,
+    /// Whether the sender has got the recordings, or would with a newer program.
+    is_admitted: bool,
     /// The commit position when the request arrived. A backup takes the end of the recording for
     /// that of the log, so the reply waits for the sync of what only followers had recorded.
     awaited: Position,
@@ -136,7 +140,7 @@ impl Backups {
         now: Now,
         mut on_warning: impl FnMut(String),
     ) -> usize {
-        let Self { requesters, buffer, identity, recorded, .. } = self;
+        let Self { requesters, buffer, identity, recorded, programs, .. } = self;
         let before = requesters.len();
         requesters.retain_mut(|requester| {
             if *recorded < requester.awaited && !requester.is_member {
@@ -145,6 +149,9 @@ impl Backups {
             match requester.advance((member, *identity), authenticator, buffer, now) {
                 Progress::Waiting => now.mono < requester.deadline,
                 Progress::Finished(warning) => {
+                    if requester.is_admitted {
+                        programs.extend(requester.session.copy_program());
+                    }
                     if let Some(text) = warning {
                         on_warning(text);
                     }
@@ -169,7 +176,16 @@ impl Requester {
             (Resource::Requested(pending), request.is_from_member());
         let wants_identity = request.version == QUERY_VERSION;
         let session = Session::new(id, request);
-        Self { session, reply_publication, is_member, wants_identity, awaited, deadline }
+        let is_admitted = false;
+        Self {
+            session,
+            reply_publication,
+            is_member,
+            wants_identity,
+            is_admitted,
+            awaited,
+            deadline,
+        }
     }
 
     fn advance(
@@ -204,8 +220,10 @@ impl Requester {
             // A report without directories can always be encoded.
             buffer.extend(report::with_state(identity).to_trailer().unwrap_or_default());
         }
+        let omits_tables = matches!(reply, Reply::Refusal { detail, .. } if detail == OMITS_TABLES);
+        self.is_admitted = omits_tables || matches!(reply, Reply::Recordings { .. });
         let warning = match reply {
-            Reply::Refusal { detail, .. } if detail == OMITS_TABLES => Some(detail.clone()),
+            _ if omits_tables => Some(OMITS_TABLES.to_string()),
             Reply::Refusal { code, .. } => Some(refusal_warning(*code).to_string()),
             _ => None,
         };

@@ -6,7 +6,7 @@ use wire::cluster::CLIENT_PROTOCOL_VERSION;
 use wire::cluster::egress::EventCode;
 use wire::position::Position;
 
-use super::request::{Request, RequestKind};
+use super::request::{CopyProgram, Request, RequestKind};
 use crate::options::channels;
 use crate::transport::authentication::{self, Authenticator};
 
@@ -67,6 +67,10 @@ impl Session {
     pub(super) fn is_for(&self, request: &Request) -> bool {
         self.request.correlation_id == request.correlation_id
             && self.request.response_channel == request.response_channel
+    }
+
+    pub(super) fn copy_program(&self) -> Option<CopyProgram> {
+        self.request.copy_program()
     }
 
     pub(super) const fn correlation_id(&self) -> i64 {

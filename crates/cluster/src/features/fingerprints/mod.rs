@@ -1,9 +1,10 @@
 //! Passes the votes of services to the core and to the other members, and appends the core's
 //! markers and fingerprints (docs/internals/fingerprints.md).
 
+mod awaited;
 mod request;
 
-use consensus::fingerprints::{Append, Doubt};
+use consensus::fingerprints::{Append, Doubt, FormatOptions};
 use consensus::{ElectionState, Extension, Outcome, PeerMessage};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::fingerprint::StateVote;
@@ -11,14 +12,15 @@ use wire::cluster::rules::FORMAT as NEWEST_FORMAT;
 use wire::message::Message as _;
 use wire::position::Position;
 
+pub use awaited::awaited_text;
 pub use request::{Refusal, Request, Wait};
 
 use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
     pub const COUNTERS;
-    /// The format in force: 3 to 5 until `coracle activate`. Exists if a service has a state hash
-    /// or idempotency keys.
+    /// The format in force: the earlier one until the newest is activated. Exists if a service has
+    /// a state hash or idempotency keys.
     FORMAT = 953, "Cluster format" => "member_format";
     /// Why output waits for long: 1 the state of this member is not confirmed yet; on the leader
     /// also 2 too few services vote, 3 they disagree, 4 none is a witness. Otherwise 0.
@@ -27,6 +29,11 @@ wire::counters! {
     HOLDS = 955, "Cluster output held" => "member_output_held";
     /// An operator's request: 1 to activate, 2 to confirm. Then 0, or negative after a refusal.
     CONTROL = 956, "Cluster fingerprint control";
+    /// What the newest format waits for: 1 time, 2 a hold, 3 a member, 4 an older backup or
+    /// standby, plus 256 times the id of the member concerned. 0 once it is in force.
+    AWAITED = 957, "Cluster activation wait";
+    /// Seconds for which all members still have to know the newest format.
+    AWAITED_SECONDS = 958, "Cluster activation delay";
 }
 
 /// The format of a log that names none.
@@ -94,6 +101,19 @@ impl Feature for Fingerprints {
 }
 
 impl Fingerprints {
+    pub(super) fn new(Member { core, config, .. }: &mut Member, now: Now) -> Self {
+        let snapshots = &config.snapshots;
+        let keep =
+            if config.follows_logged_keep() { snapshots.default_keep } else { snapshots.keep };
+        let options = FormatOptions {
+            delay: config.member.activation_delay.0,
+            is_held: config.member.holds_format,
+            keep_snapshots: keep,
+        };
+        core.handle_extension(now, Extension::FormatOptions(options));
+        Self::default()
+    }
+
     fn on_own_vote(&mut self, member: &mut Member, vote: StateVote, now: Now) {
         let (cluster_id, member_id) = (member.settings.cluster_id, member.settings.own.id.0);
         let status = member.core.status();
@@ -112,7 +132,7 @@ impl Fingerprints {
     fn send(&mut self, Member { core, peers, .. }: &mut Member, now: Now) -> Work {
         if now.mono >= self.next_send {
             self.next_send = now.mono + SEND_INTERVAL;
-            for vote in core.status().fingerprints().own_votes() {
+            for vote in core.status().fingerprints().votes_to_send(now.mono) {
                 peers.send_to_all(|buffer| vote.encode(buffer));
             }
         }
@@ -142,6 +162,9 @@ impl Fingerprints {
             errors.report(wait);
         }
         counters.set(FORMAT, format_of(recorder.own_votes()).into());
+        let awaited = status.awaited_for_format(now.mono);
+        counters.set(AWAITED, awaited.map_or(0, |it| awaited::code_of(it.0)));
+        counters.set(AWAITED_SECONDS, awaited.map_or(0, |it| it.1.as_millis() / 1_000));
         counters.set(WAIT, wait as i64);
         counters.set(HOLDS, (released < i64::MAX).into());
         if counters.values(CONTROL).next().is_none() {

@@ -30,7 +30,8 @@ runtime::config! {
         /// Which members take these snapshots: all, or one follower, from which the others copy.
         by: SnapshotBy = SnapshotBy::All, "coracle.cluster.snapshot.by";
         /// Number of snapshots that this member keeps. It removes older ones, and the log before
-        /// the oldest kept one; 0 keeps everything.
+        /// the oldest kept one; 0 keeps everything. If it is not set, the log of a typed service
+        /// decides.
         keep: u32 = 0, "coracle.cluster.keep.snapshots";
         /// Bytes per second at which this member writes a snapshot that it takes alone or copies:
         /// at least 4m, or 0 for no limit.
@@ -43,8 +44,8 @@ runtime::config! {
         default_log_length: u64 = 1 << 30, "coracle.cluster.default.snapshot.log.length";
         /// Which members take default snapshots, unless `coracle.cluster.snapshot.by` is set.
         default_by: SnapshotBy = SnapshotBy::Follower, "coracle.cluster.default.snapshot.by";
-        /// A default snapshot is removed once this member has this many newer snapshots, unless
-        /// `coracle.cluster.keep.snapshots` is set; 0 keeps them all.
+        /// Unless `coracle.cluster.keep.snapshots` is set: how many snapshots a new typed cluster
+        /// keeps. One that does not purge removes only default snapshots beyond these. 0 keeps all.
         default_keep: u32 = 3, "coracle.cluster.default.snapshot.keep";
     }
 }
@@ -76,6 +77,14 @@ impl SnapshotConfig {
             KEEP => self.default_keep = 0,
             _ => {}
         }
+    }
+}
+
+impl crate::config::Config {
+    /// Whether the log decides if this member purges, because no option does.
+    #[must_use]
+    pub const fn follows_logged_keep(&self) -> bool {
+        self.is_log_synced && self.snapshots.keep == 0 && self.snapshots.default_keep > 0
     }
 }
 

@@ -33,6 +33,9 @@ pub enum SnapshotCounter {
     /// snapshot if a quorum has the snapshot, otherwise -1. On a new leader, the value is 0 until
     /// the first request has a result.
     FollowerResult = 916,
+    /// How many snapshots this member keeps because its log asks for purges; 0 if that does not.
+    /// Exists only if the service is typed, the archive syncs, and no option decides.
+    LoggedKeep = 917,
 }
 
 wire::counters! {
@@ -55,6 +58,9 @@ wire::counters! {
     FOLLOWER_TOGGLE = SnapshotCounter::FollowerToggle as i32, "Cluster follower snapshot toggle";
     /// The result of that request: the position of the snapshot if a quorum has it, else -1.
     FOLLOWER_RESULT = SnapshotCounter::FollowerResult as i32, "Cluster follower snapshot result";
+    /// Without `keep_snapshots`, with a typed service and syncs: how many snapshots the member
+    /// keeps because its log asks for purges, or 0.
+    LOGGED_KEEP = SnapshotCounter::LoggedKeep as i32, "Cluster kept snapshots by the log";
 }
 
 impl SnapshotCounter {

@@ -9,7 +9,8 @@
 //! - each member removes old snapshots and the log before them (`removal`), once it has read
 //!   the snapshot that takes their place (`read_back`).
 //!
-//! A typed service without these options takes `defaults`, of which old ones are removed too.
+//! A typed service without these options takes `defaults`, of which old ones are removed too. Its
+//! log says whether members purge although no option asks for that.
 //!
 //! The crate `consensus` decides whether a copy may be used and how much may be removed, and
 //! implements the snapshot that a single follower takes.
@@ -42,8 +43,8 @@ use crate::member::injected_bugs::storage_rules;
 use config::SnapshotConfig;
 use copy::Copier;
 use counters::{
-    COPIED, COUNTERS, FOLLOWER_RESULT, FOLLOWER_TOGGLE, LOG_START, PURGES, REMOVED, TAKEN_ALONE,
-    TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
+    COPIED, COUNTERS, FOLLOWER_RESULT, FOLLOWER_TOGGLE, LOG_START, LOGGED_KEEP, PURGES, REMOVED,
+    TAKEN_ALONE, TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
 };
 use defaults::DefaultList;
 use read_back::ReadBack;
@@ -135,6 +136,11 @@ impl Feature for Retention {
         if let Some(it) = self.default_schedule.take_if(|_| member.services.rules().is_some()) {
             (self.config, self.takes_defaults) = (it, true);
         }
+        if member.config.follows_logged_keep() && member.services.rules().is_some() {
+            let logged = member.core.status().fingerprints().logged_keep_snapshots();
+            self.config.keep = if logged == 0 { 0 } else { logged.max(self.config.default_keep) };
+            member.counters.set(LOGGED_KEEP, self.config.keep.into());
+        }
         member.errors.report_all(self.defaults.poll().err().map(Event::DefaultList));
         if !is_active(&member.core) {
             member.counters.set(LOG_START, member.log.start_position().0);
@@ -159,7 +165,8 @@ impl Retention {
     pub(super) fn new(member: &mut Member, ports: &Ports, archive: archive_client::Config) -> Self {
         let (defaults, error) = DefaultList::open(ports, &member.config.member.directory);
         member.errors.report_all(error.map(Event::DefaultList));
-        COUNTERS.iter().for_each(|row| member.counters.set(row, 0));
+        let rows = COUNTERS.iter().filter(|row| row.type_id != LOGGED_KEEP.type_id);
+        rows.for_each(|row| member.counters.set(row, 0));
         Self {
             config: member.config.snapshots.clone(),
             default_schedule: member.config.snapshots.default_schedule(),

@@ -1,10 +1,13 @@
 //! What an operator may ask of the limits of a typed service, and is told about them.
 
+use std::collections::BTreeMap;
+
 use runtime::Nanos;
 use runtime::config::{Interval, Setting};
 use wire::cluster::rules::Limit;
 
 const NO_LIMIT: &str = "none";
+const DEFAULT: &str = "default";
 
 /// Why a limit was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,29 +46,43 @@ pub fn parse_limit(text: &str) -> Result<(Limit, u64), String> {
         format!("{name} is not one of {}", names.join(", "))
     })?;
     let value = match limit {
+        _ if value == DEFAULT => return Ok((limit, Limit::DEFAULT)),
         _ if value == NO_LIMIT => Some(Limit::VALUE_MAX),
         Limit::KeyTime => Interval::parse(value).ok().map(|it| it.0.as_millis().cast_unsigned()),
         _ => <u64 as Setting>::parse(value).ok(),
     };
     let (least, most) = range_of(limit);
     let value = value.filter(|it| is_allowed(limit, *it)).ok_or_else(|| {
-        let none = if may_be_none(limit) { ", or none" } else { "" };
-        format!("{name} must be from {} to {}{none}", show(limit, least), show(limit, most))
+        let none = if may_be_none(limit) { ", none" } else { "" };
+        format!(
+            "{name} must be from {} to {}{none}, or default",
+            show(limit, least),
+            show(limit, most)
+        )
     })?;
     Ok((limit, value))
 }
 
-/// The output of `coracle limits`. `values` has the number and the value of each limit.
-pub fn limits_overview(values: impl IntoIterator<Item = (i32, i64)>) -> String {
+/// The output of `coracle limits`. `values` has the number and the value of each limit, and
+/// `constants` the program's value of those that an operator has changed.
+pub fn limits_overview(
+    values: impl IntoIterator<Item = (i32, i64)>,
+    constants: impl IntoIterator<Item = (i32, i64)>,
+) -> String {
+    let constants: BTreeMap<i32, i64> = constants.into_iter().collect();
     let line = |(number, value): (i32, i64)| {
         let limit = *Limit::KNOWN.get(usize::try_from(number).ok()?)?;
-        Some(setting_text(limit, value.cast_unsigned()))
+        let show = |value: i64| show(limit, value.cast_unsigned());
+        let remark = |it: &i64| format!(" (set by an operator; the program has {})", show(*it));
+        let remark = constants.get(&number).filter(|it| **it != value).map(remark);
+        Some(format!("{}={}{}", limit.name(), show(value), remark.unwrap_or_default()))
     };
     values.into_iter().filter_map(line).collect::<Vec<_>>().join("\n")
 }
 
 pub(crate) fn setting_text(limit: Limit, value: u64) -> String {
-    format!("{}={}", limit.name(), show(limit, value))
+    let value = if value == Limit::DEFAULT { DEFAULT.to_string() } else { show(limit, value) };
+    format!("{}={value}", limit.name())
 }
 
 pub(super) fn is_allowed(limit: Limit, value: u64) -> bool {
@@ -115,8 +132,11 @@ mod tests {
             "reports.recipients=2048",
         ] {
             let (limit, value) = parse_limit(text).unwrap();
-            assert_eq!(limits_overview([(limit as i32, value.cast_signed()), (9, 1)]), text);
+            assert_eq!(limits_overview([(limit as i32, value.cast_signed()), (9, 1)], []), text);
         }
+        assert_eq!(parse_limit("key_time=default"), Ok((Limit::KeyTime, Limit::DEFAULT)));
+        let text = "key_bytes=1k (set by an operator; the program has 2k)";
+        assert_eq!(limits_overview([(0, 1024)], [(0, 2048)]), text);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod limits;
 mod request;
+mod standbys;
 mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,13 +13,16 @@ use std::sync::Arc;
 use consensus::{CorrelationId, Input, PeerMessage, ServiceInput};
 use runtime::background::Workers;
 use runtime::{Halt, Nanos, Now, Ports, Work};
-use wire::cluster::rules::{Limit, ReleaseReport, RulesReport, SECRET_PARTS, SKIPPED_MAX, Signal};
+use wire::cluster::rules::{
+    DEFAULTS_FORMAT, Limit, ReleaseReport, RulesReport, SECRET_PARTS, SKIPPED_MAX, Signal,
+};
 use wire::message::Message as _;
 use wire::position::Position;
 
 pub(crate) use limits::setting_text;
 pub use limits::{LimitError, limits_overview, parse_limit};
 pub use request::{SwitchError, overview};
+pub(crate) use standbys::Standbys;
 
 use crate::features::retention::counters::{FOLLOWER_TOGGLE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED};
 use crate::features::{Feature, Member, Route, Rows};
@@ -38,6 +42,10 @@ wire::counters! {
     LIMITS = 878, "Cluster service limit";
     /// The limit and the value that an operator asks for. Then 0, or negative after a refusal.
     LIMIT_CONTROL = 879, "Cluster service limit control";
+    /// For each limit of a typed service that an operator has changed, the program's value.
+    CONSTANTS = 918, "Cluster service limit of the program";
+    /// The highest version that the programs of all standbys have; 0 if no standby asks.
+    STANDBY_RULES = 919, "Cluster standby rules";
 }
 
 const SEND_INTERVAL: Nanos = Nanos::from_millis(200);
@@ -184,12 +192,19 @@ impl Rules {
         self.heard.get(&id).filter(|it| now - it.1 < REPORT_LIFETIME).map_or(0, |it| it.0.into())
     }
 
+    /// What the standbys that ask this member have in common.
+    fn standby_rules_at(&self, id: i32, now: Nanos) -> Option<i64> {
+        let (attempt, _) = self.attempts.get(&id).filter(|it| now - it.1 < REPORT_LIFETIME)?;
+        Some(attempt.standby_rules.into()).filter(|it| *it > 0)
+    }
+
     /// The attempt goes first, so that the leader never takes this member for one without them.
-    fn send(&mut self, Member { services, peers, settings, .. }: &mut Member, now: Nanos) {
+    fn send(&mut self, Member { services, peers, settings, facts, .. }: &mut Member, now: Nanos) {
         let (cluster_id, member_id) = (settings.cluster_id, settings.own.id.0);
         if let Some(own) = services.release() {
-            self.attempts.insert(member_id, (Attempt::of(&own), now));
-            let report = ReleaseReport { member_id, cluster_id, limits: &[], ..own };
+            let standby_rules = facts.standbys.common_rules(now);
+            let report = ReleaseReport { member_id, cluster_id, standby_rules, limits: &[], ..own };
+            self.attempts.insert(member_id, (Attempt::of(&report), now));
             peers.send_to_all(|buffer| report.encode(buffer));
         }
         if let Some(own) = services.rules() {
@@ -206,6 +221,8 @@ impl Rules {
             counters.set_detailed(NEWEST, Some(id), || format!(" memberId={id}"), newest);
         }
         counters.set(COMMON, all.map(|(_, newest)| newest).min().unwrap_or(0));
+        let standbys = settings.members.iter().filter_map(|it| self.standby_rules_at(it.id.0, now));
+        counters.set(STANDBY_RULES, standbys.min().unwrap_or(0));
         if counters.values(CONTROL).next().is_none() {
             counters.set(CONTROL, 0);
         }
@@ -232,6 +249,9 @@ impl Rules {
             match self.newest_of(id, now.mono) {
                 0 => return Err(SwitchError::Unheard(id)),
                 newest if newest < wanted => return Err(SwitchError::Lacking(id)),
+                _ if self.standby_rules_at(id, now.mono).is_some_and(|it| it < wanted) => {
+                    return Err(SwitchError::StandbyLacking(id));
+                }
                 _ => {}
             }
         }
@@ -323,23 +343,29 @@ impl Term {
         let own = member.services.release().filter(|it| it.format >= 4);
         let state = own.and_then(|it| it.limit_states().find(|it| it.0 == limit));
         let (_, state) = state.ok_or(LimitError::NotActivated)?;
+        let result = if value == Limit::DEFAULT { state.constant } else { value };
+        // Earlier formats would take the default for a value, and let any constant replace this.
+        let knows_default = own.is_some_and(|it| it.format >= DEFAULTS_FORMAT.cast_signed());
+        let logged = if knows_default { value } else { result };
         let status = member.core.status();
         match self.limit_change {
-            _ if !limits::is_allowed(limit, value) => return Err(LimitError::Invalid),
+            _ if value != Limit::DEFAULT && !limits::is_allowed(limit, value) => {
+                return Err(LimitError::Invalid);
+            }
             _ if !status.is_leading() => return Err(LimitError::NotLeader),
             None if !member.is_steady() => return Err(LimitError::Busy),
-            // The constant of this program is on its way, and would replace the value.
+            // The constant of this program is on its way, and has to precede the value.
             _ if state.logged_constant != Some(state.constant) => {}
             // Also for the value that the service has: this member may have been replaced unawares.
             None => {
                 self.limit_change = Some(LimitChange::Proposed);
-                self.propose(member, Signal::SetLimit(limit, value), now);
+                self.propose(member, Signal::SetLimit(limit, logged), now);
             }
             Some(LimitChange::Proposed) if status.next_timer() != Some(0) => {
                 self.limit_change = Some(LimitChange::Appended(status.log_position()));
             }
             Some(LimitChange::Appended(end))
-                if status.commit_position() >= end && state.value == value =>
+                if status.commit_position() >= end && state.value == result =>
             {
                 return Ok(0);
             }
@@ -369,6 +395,12 @@ fn show_limits(Member { services, counters, .. }: &mut Member) {
     for (limit, state) in own.limit_states() {
         let label = || format!(" {}", limit.name());
         counters.set_detailed(LIMITS, Some(limit as i32), label, state.value.cast_signed());
+        match state.logged_constant.filter(|it| *it != state.value) {
+            Some(it) => {
+                counters.set_detailed(CONSTANTS, Some(limit as i32), label, it.cast_signed())
+            }
+            None => counters.retain(CONSTANTS, |key| key != limit as i32),
+        }
     }
     if counters.values(LIMIT_CONTROL).next().is_none() {
         counters.set(LIMIT_CONTROL, 0);

@@ -19,6 +19,11 @@ pub enum SwitchError {
     Refused(i32),
     #[error("member {0} has not rehearsed the migration: try again when it has caught up")]
     Unrehearsed(i32),
+    #[error(
+        "a standby that asks member {0} lacks these rules, and would end: upgrade it first, or \
+         stop it and wait until `coracle rules` no longer shows it"
+    )]
+    StandbyLacking(i32),
 }
 
 impl SwitchError {
@@ -31,6 +36,7 @@ impl SwitchError {
             Self::Lacking(member) => (5, member),
             Self::Refused(member) => (6, member),
             Self::Unrehearsed(member) => (7, member),
+            Self::StandbyLacking(member) => (8, member),
         };
         -((member as i64) << 8 | kind)
     }
@@ -39,18 +45,25 @@ impl SwitchError {
     #[must_use]
     pub fn result_of(code: i64) -> Option<Result<(), Self>> {
         let id = (code.wrapping_neg() >> 8) as i32;
-        let of_member = [Self::Unheard, Self::Lacking, Self::Refused, Self::Unrehearsed];
+        let of_member =
+            [Self::Unheard, Self::Lacking, Self::Refused, Self::Unrehearsed, Self::StandbyLacking];
         let all = [Self::NotLeader, Self::Backwards, Self::Busy];
         let mut all = all.into_iter().chain(of_member.map(|error| error(id)));
         (code == 0).then_some(Ok(())).or_else(|| all.find(|it| it.code() == code).map(Err))
     }
 }
 
-/// The output of `coracle rules`. `members` has the id and the newest rules of each.
-pub fn overview(rules: i64, members: impl IntoIterator<Item = (i32, i64)>) -> String {
+/// The output of `coracle rules`. `members` has the id and the newest rules of each, and
+/// `standbys` the value of [`STANDBY_RULES`](super::STANDBY_RULES).
+pub fn overview(
+    rules: i64,
+    members: impl IntoIterator<Item = (i32, i64)>,
+    standbys: i64,
+) -> String {
     let lines = members.into_iter().map(|(id, newest)| match newest {
         0 => format!("\nmember {id} is not heard"),
         _ => format!("\nmember {id} has rules up to {newest}"),
     });
-    format!("rules {rules} are in force{}", lines.collect::<String>())
+    let standby = (standbys > 0).then(|| format!("\na standby has rules up to {standbys}"));
+    format!("rules {rules} are in force{}", lines.chain(standby).collect::<String>())
 }

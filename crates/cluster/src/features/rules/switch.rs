@@ -24,6 +24,8 @@ pub(super) struct Attempt {
     rules: u32,
     /// Empty after a success.
     pub(super) refusal: String,
+    /// See [`ReleaseReport::standby_rules`].
+    pub(super) standby_rules: i32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,7 @@ impl Attempt {
             position: report.attempt_position,
             rules: report.attempt_rules.cast_unsigned(),
             refusal: String::from_utf8_lossy(report.refusal).into_owned(),
+            standby_rules: report.standby_rules,
         }
     }
 }
@@ -99,7 +102,7 @@ mod tests {
     use super::*;
 
     fn attempt(log_position: i64, position: i64, refusal: &str) -> Attempt {
-        Attempt { log_position, position, rules: 2, refusal: refusal.to_string() }
+        Attempt { log_position, position, rules: 2, refusal: refusal.into(), standby_rules: 0 }
     }
 
     fn step(switch: &mut Switch, all: [&Attempt; 2], seconds: i64) -> Result<bool, SwitchError> {

@@ -13,7 +13,7 @@ use super::BackupError;
 use super::source::Source;
 use crate::files::identity;
 use crate::options::channels::destination;
-use crate::transport::peers::request::COPIES_TABLES;
+use crate::transport::peers::request::{COPIES_TABLES, with_format};
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 10;
@@ -61,7 +61,7 @@ impl Query {
         deadline: Nanos,
     ) -> Result<Self, BackupError> {
         let channel = destination(replies, endpoint).to_string();
-        let response_channel = replies.clone().with(COPIES_TABLES, true).to_string();
+        let response_channel = with_format(replies.clone().with(COPIES_TABLES, true)).to_string();
         let publication =
             Box::new(Resource::Requested(handle.add_exclusive_publication(&channel, stream_id)));
         let correlation_id = handle.next_correlation_id().0;

@@ -1,9 +1,11 @@
 //! Converts the messages of backups and standbys from their form on the wire.
 
 use consensus::ClusterSessionId;
+use runtime::Nanos;
 use wire::bytes::SemanticVersion;
 use wire::cluster::CLIENT_PROTOCOL_VERSION;
 use wire::cluster::peer::Peer;
+use wire::cluster::rules::{FORMAT, revision_of};
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
@@ -12,6 +14,31 @@ use wire::uri::{ChannelUri, key};
 pub(crate) const QUERY_ALIAS: &str = "snapshot-join";
 /// A parameter of the response channel of a query. Its sender copies the files of tables on disk.
 pub(crate) const COPIES_TABLES: &str = "copies-tables";
+/// Another one: `FORMAT.REVISION`, the newest that the sender knows.
+const KNOWS_FORMAT: &str = "knows-format";
+/// Another one, of a typed standby: `RULES.SECONDS`, its newest rules and the time between queries.
+const STANDBY: &str = "standby";
+
+/// What the query of a backup or a standby says about its program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CopyProgram {
+    /// Tells the senders apart.
+    pub(crate) endpoint: String,
+    /// Whether it lacks the newest format.
+    pub(crate) is_older: bool,
+    /// Of a typed standby: its newest rules, and the time between its queries.
+    pub(crate) standby: Option<(i32, Nanos)>,
+}
+
+/// Adds the newest format of this build to the response channel of a query.
+pub(crate) fn with_format(channel: ChannelUri) -> ChannelUri {
+    channel.with(KNOWS_FORMAT, format!("{FORMAT}.{}", revision_of(FORMAT.cast_signed())))
+}
+
+/// Adds [`CopyProgram::standby`] to the response channel of a query.
+pub(crate) fn with_standby(channel: ChannelUri, rules: i32, interval: Nanos) -> ChannelUri {
+    channel.with(STANDBY, format!("{rules}.{}", interval.as_millis() / 1_000))
+}
 
 /// A message of a backup or a standby to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +118,22 @@ impl Request {
     pub(crate) fn is_from_member(&self) -> bool {
         let channel = ChannelUri::parse(&self.response_channel);
         channel.is_ok_and(|channel| channel.value(key::ALIAS) == Some(QUERY_ALIAS))
+    }
+
+    /// `None` unless this is the query of a backup or a standby.
+    pub(crate) fn copy_program(&self) -> Option<CopyProgram> {
+        let is_of_copy = matches!(self.kind, RequestKind::Query { .. }) && !self.is_from_member();
+        let channel = ChannelUri::parse(&self.response_channel).ok().filter(|_| is_of_copy)?;
+        let pair = |name| -> Option<(i32, i32)> {
+            let (first, second) = channel.value(name)?.split_once('.')?;
+            first.parse().ok().zip(second.parse().ok())
+        };
+        let own = (FORMAT.cast_signed(), revision_of(FORMAT.cast_signed()));
+        Some(CopyProgram {
+            endpoint: channel.value(key::ENDPOINT).unwrap_or_default().to_string(),
+            is_older: !pair(KNOWS_FORMAT).is_some_and(|it| it == own || it.0 > own.0),
+            standby: pair(STANDBY).map(|(rules, it)| (rules, Nanos::from_secs(it.into()))),
+        })
     }
 
     /// Whether a backup asks for a snapshot that it would store without the files of its tables.
@@ -185,6 +228,24 @@ mod tests {
             assert_eq!(position(newest), i64::MAX, "{newest:?}");
         }
         assert_eq!(position(Some(640)), 640);
+    }
+
+    #[test]
+    fn a_query_tells_whether_its_sender_is_older_and_which_rules_a_standby_has() {
+        let program =
+            |channel: &str| match received(&Peer::BackupQuery(query(None, channel.as_bytes()))) {
+                Some(FromBackup::Request(it)) => {
+                    it.copy_program().map(|it| (it.is_older, it.standby))
+                }
+                other => panic!("{other:?}"),
+            };
+        for older in ["", "|copies-tables=true", "|knows-format=9.0", "|knows-format=x"] {
+            assert_eq!(program(&format!("aeron:udp?endpoint=a:1{older}")), Some((true, None)));
+        }
+        assert_eq!(program("aeron:udp?endpoint=a:1|alias=snapshot-join"), None);
+        let own = with_format(ChannelUri::parse("aeron:udp?endpoint=a:1").unwrap());
+        let standby = with_standby(own, 2, Nanos::from_secs(10)).to_string();
+        assert_eq!(program(&standby), Some((false, Some((2, Nanos::from_secs(10))))));
     }
 
     #[test]

@@ -1,9 +1,12 @@
 use alloc::vec::Vec;
 
+use wire::cluster::rules::revision_of;
+
 use super::*;
 
 const A: i64 = 10;
 const B: i64 = 11;
+const HOUR: i64 = 3_600;
 
 /// Member 0 of three, as the leader, with one typed service.
 struct Leader {
@@ -30,12 +33,25 @@ const fn vote(member_id: i32, build: i64, marker: Position, hash: i64) -> StateV
         is_new: false,
         is_witness: true,
         has_receipt: false,
+        newest_revision: 0,
+        keep_snapshots: 0,
+        waited_s: 0,
+        holds_format: false,
+        older_copy_age_s: -1,
     }
+}
+
+/// Of a member with this build in a cluster of format 8.
+const fn upgraded(member_id: i32) -> StateVote {
+    let newest_format = FORMAT.cast_signed();
+    let newest_revision = revision_of(newest_format);
+    StateVote { format: 8, newest_format, newest_revision, ..vote(member_id, A, Position(0), 0) }
 }
 
 impl Leader {
     fn with(own: StateVote) -> Self {
         let (mut recorder, now) = (Recorder::new(MemberId(0), 3, 1), Nanos::from_secs(1));
+        recorder.set_options(FormatOptions { keep_snapshots: 3, ..FormatOptions::default() });
         recorder.on_vote(own, now);
         recorder.begin_term(now);
         Self { recorder, end: Position(64), marker: Position(0), now }
@@ -71,6 +87,38 @@ impl Leader {
     fn pass(&mut self, millis: i64, events: i64) -> &mut Self {
         (self.now, self.end.0) = (self.now + Nanos::from_millis(millis), self.end.0 + 64 * events);
         self
+    }
+
+    /// Lets seconds pass in which the followers send these votes. Returns the last marker.
+    fn wait(&mut self, seconds: i64, followers: &[StateVote]) -> Option<Marker> {
+        let mut last = None;
+        for _ in 0..seconds {
+            self.pass(1_000, 0);
+            let own = *self.recorder.own_votes().next().unwrap();
+            for vote in followers.iter().chain([&own]) {
+                let vote = StateVote { marker_position: self.marker.0, ..*vote };
+                self.recorder.on_vote(vote, self.now);
+            }
+            self.recorder.advance_wait((0..3).map(MemberId), self.now);
+            for entry in self.drain(Intent::Serve) {
+                last = if let Entry::Marker(it) = entry { Some(it) } else { last };
+            }
+        }
+        last
+    }
+
+    /// Checks that the newest format comes after just this many further seconds.
+    #[track_caller]
+    fn activates_after(&mut self, seconds: i64) {
+        self.wait(seconds - 1, &[upgraded(1), upgraded(2)]);
+        assert!(!self.recorder.has_newest_format());
+        let marker = self.wait(1, &[upgraded(1), upgraded(2)]).unwrap();
+        assert_eq!((marker.format, marker.waited_s), (FORMAT.cast_signed(), 0));
+        assert_eq!(marker.keep_snapshots, 0, "an existing cluster deletes nothing unasked");
+    }
+
+    fn awaited(&self) -> Option<Awaited> {
+        self.recorder.awaited((0..3).map(MemberId), true, self.now).map(|it| it.0)
     }
 
     fn doubt(&self) -> Option<Doubt> {
@@ -194,6 +242,70 @@ fn a_cluster_stays_in_format_4_until_it_is_activated() {
     leader.recorder.activate();
     assert!(!leader.recorder.has_running_time());
     let entries = leader.drain(Intent::Serve);
-    assert!(matches!(entries[..], [Entry::Format, Entry::Marker(it)] if it.format == 8));
+    assert!(matches!(entries[..], [Entry::Format, Entry::Marker(it)] if it.format == 9));
     assert!(leader.recorder.has_running_time());
+}
+
+#[test]
+fn the_leader_activates_after_a_day_that_spans_restarts_and_other_leaders() {
+    let mut first = Leader::with(upgraded(0));
+    let waited_s = first.wait(12 * HOUR + 9, &[upgraded(1), upgraded(2)]).unwrap().waited_s;
+    let mut second = Leader::with(StateVote { waited_s, ..upgraded(0) });
+    second.wait(60, &[upgraded(1)]);
+    assert_eq!(second.awaited(), Some(Awaited::Member(MemberId(2))));
+    second.activates_after(12 * HOUR);
+}
+
+#[test]
+fn the_day_begins_anew_after_an_older_program_or_a_long_silence() {
+    let earlier = StateVote { newest_format: 8, newest_revision: 0, ..upgraded(2) };
+    let other_revision = StateVote { newest_revision: -1, ..upgraded(2) };
+    for (seconds, third) in [(2, Some(earlier)), (2, Some(other_revision)), (601, None)] {
+        let mut leader = Leader::with(StateVote { waited_s: 86_000, ..upgraded(0) });
+        let followers: Vec<_> = third.into_iter().chain([upgraded(1)]).collect();
+        assert_eq!(leader.wait(seconds, &followers).unwrap().waited_s, 0);
+        leader.activates_after(24 * HOUR);
+    }
+}
+
+#[test]
+fn the_day_begins_anew_when_an_older_backup_asks_any_member() {
+    for member in [0, 2] {
+        let mut leader = Leader::with(StateVote { waited_s: 86_000, ..upgraded(0) });
+        let older_copy_age_s = if member == 2 { 0 } else { -1 };
+        leader.recorder.older_copy_at = (member == 0).then(|| leader.now + Nanos::from_secs(1));
+        leader.wait(1, &[upgraded(1), StateVote { older_copy_age_s, ..upgraded(2) }]);
+        assert_eq!(leader.awaited(), Some(Awaited::OlderCopy(MemberId(member))));
+        leader.activates_after(24 * HOUR);
+    }
+}
+
+#[test]
+fn a_hold_on_any_member_prevents_the_activation_also_while_that_member_is_down() {
+    for member in [0, 2] {
+        let mut leader = Leader::with(StateVote { waited_s: 86_000, ..upgraded(0) });
+        leader.recorder.options.is_held = member == 0;
+        leader.wait(HOUR, &[upgraded(1), StateVote { holds_format: member == 2, ..upgraded(2) }]);
+        assert_eq!(leader.awaited(), Some(Awaited::Hold(MemberId(member))));
+        leader.wait(60, &[upgraded(1)]);
+        leader.recorder.options.is_held = false;
+        leader.activates_after(1);
+    }
+}
+
+#[test]
+fn only_a_new_typed_cluster_of_format_9_asks_for_purges_and_later_leaders_repeat_that() {
+    let keep = |own: StateVote| {
+        let mut leader = Leader::with(own);
+        if leader.recorder.awaits_members() {
+            leader.recorder.activate_common_format(leader.now);
+        }
+        leader.wait(1, &[]).unwrap().keep_snapshots
+    };
+    let new = StateVote { format: 0, is_new: true, ..upgraded(0) };
+    assert_eq!(keep(new), 3);
+    assert_eq!(keep(StateVote { is_typed: false, ..new }), 0);
+    assert_eq!(keep(StateVote { newest_format: 8, newest_revision: 0, ..new }), 0);
+    assert_eq!(keep(StateVote { format: 9, ..upgraded(0) }), 0);
+    assert_eq!(keep(StateVote { format: 9, keep_snapshots: 20, ..upgraded(0) }), 20);
 }

@@ -2,7 +2,7 @@
 //! single follower, transfers of leadership, formats, and joins from a snapshot.
 
 use cluster::clocks::ClockFault;
-use wire::cluster::rules::{FINGERPRINTS_FORMAT, FORMAT, RUNNING_TIME_FORMAT};
+use cluster::fingerprints::awaited_text;
 use wire::cluster::snapshot_join::JoinPhase;
 
 use super::{Change, Level};
@@ -54,37 +54,35 @@ pub(super) fn find_changes(
     }
 }
 
-/// Reports the format once it has lasted: a new cluster has the earlier one for a moment, and so
-/// has a member that replays its log.
+/// Reports what the log has decided, once that has lasted: a new cluster has the earlier format and
+/// no purges for a moment, and so has a member that replays its log.
 #[derive(Default)]
 pub(super) struct FormatReporter {
-    /// The format of a member in service, and since when.
+    /// What a member in service has awaited last, and since when.
     seen: Option<(i64, i64)>,
     /// The newest format is the usual one, so it is reported only after an earlier one.
-    has_reported_earlier: bool,
+    reported: i64,
+    has_reported_growth: bool,
 }
 
 impl FormatReporter {
     pub(super) fn on_status(&mut self, now: &ConsensusStatus, ms: i64, changes: &mut Vec<Change>) {
         let Some(format) = now.format.filter(|_| now.phase == Phase::InService) else { return };
-        let seen = self.seen.filter(|it| it.0 == format).unwrap_or((format, ms));
-        let is_earlier = format < FORMAT.into();
-        self.seen = Some(seen);
-        if is_earlier == self.has_reported_earlier || is_earlier && ms - seen.1 < FORMAT_DELAY_MS {
-            return;
+        let wait = now.activation_wait;
+        let seen = *self.seen.insert(self.seen.filter(|it| it.0 == wait).unwrap_or((wait, ms)));
+        let has_lasted = ms - seen.1 >= FORMAT_DELAY_MS;
+        if (has_lasted || wait == 0) && std::mem::replace(&mut self.reported, wait) != wait {
+            let awaited = awaited_text(wait, now.activation_delay_s);
+            let level = if awaited.is_some() { Level::Warning } else { Level::Info };
+            let remark = awaited.map(|it| format!(": {it}")).unwrap_or_default();
+            changes.push((level, "FORMAT", format!("format {format} is in force{remark}")));
         }
-        self.has_reported_earlier = is_earlier;
-        let (level, remedy) = match is_earlier {
-            true if format < FINGERPRINTS_FORMAT.into() => {
-                (Level::Warning, ": releases are not checked until `coracle activate`")
-            }
-            true if format < RUNNING_TIME_FORMAT.into() => {
-                (Level::Warning, ": keys age during an outage until `coracle activate`")
-            }
-            true => (Level::Warning, ": a typed service ends at a panic until `coracle activate`"),
-            false => (Level::Info, ""),
-        };
-        changes.push((level, "FORMAT", format!("format {format} is in force{remedy}")));
+        let grows = has_lasted && now.logged_keep_snapshots == Some(0);
+        if grows && !std::mem::replace(&mut self.has_reported_growth, true) {
+            let text = "the log grows for ever, because the cluster has begun without purges: set \
+                        keep_snapshots = 3 (docs/operating/snapshots.md)";
+            changes.push((Level::Warning, "LOG_GROWS", text.to_string()));
+        }
     }
 }
 
@@ -141,6 +139,28 @@ mod tests {
         }
         let names: Vec<_> = changes.iter().map(|(_, name, _)| *name).collect();
         assert_eq!(names, ["JOIN_STARTED", "JOIN_PROGRESS", "JOIN_ENDED"]);
+    }
+
+    #[test]
+    fn an_earlier_format_is_reported_with_each_lasting_cause_and_so_is_its_end() {
+        let (mut reporter, mut changes) = (FormatReporter::default(), Vec::new());
+        let (time, hold, down) = (1, 2 << 8 | 2, 1 << 8 | 3);
+        let steps =
+            [(0, hold), (10, hold), (20, down), (21, time), (31, time), (41, time), (42, 0)];
+        for (seconds, activation_wait) in steps {
+            let status = ConsensusStatus {
+                phase: Phase::InService,
+                format: Some(if activation_wait == 0 { 9 } else { 8 }),
+                activation_wait,
+                activation_delay_s: 86_399,
+                logged_keep_snapshots: Some(0),
+                ..ConsensusStatus::default()
+            };
+            reporter.on_status(&status, seconds * 1_000, &mut changes);
+        }
+        let parts = ["on member 2", "grows for ever", "by itself in 24 h", "format 9 is in force"];
+        assert_eq!(changes.len(), parts.len(), "{changes:?}");
+        assert!(changes.iter().zip(parts).all(|(it, part)| it.2.contains(part)), "{changes:?}");
     }
 
     #[test]

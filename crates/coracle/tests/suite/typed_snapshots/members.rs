@@ -53,7 +53,7 @@ pub(super) struct Members {
     directory: PathBuf,
     base_port: u16,
     /// The end of each configuration file.
-    options: &'static str,
+    pub(super) options: &'static str,
     nodes: [Option<Node>; 3],
 }
 

@@ -4,7 +4,9 @@
 
 mod members;
 
-use coracle::cluster::retention::counters::SnapshotCounter::{LogStart, Removed};
+use coracle::cluster::retention::counters::SnapshotCounter::{
+    LogStart, LoggedKeep, Purges, Removed,
+};
 use coracle::cluster_control::ClusterControl;
 use members::{Members, Sum, until};
 
@@ -13,12 +15,33 @@ type Both = Sum<2, true>;
 type SecondAlone = Sum<2, false>;
 
 #[test]
+fn a_new_cluster_purges_its_log_and_so_does_a_member_that_joins_it() {
+    let options = "[properties]\n'coracle.cluster.default.snapshot.log.length' = '32k'";
+    let mut members = Members::new(13_800, options);
+    (0..3).for_each(|id| members.start::<First>(id));
+    let client = members.connect();
+    let burst = || (0..100).map(|_| client.start(&0).unwrap()).collect::<Vec<_>>();
+    let purges = |members: &Members, id, counter| {
+        burst().into_iter().for_each(|mut it| _ = it.wait().unwrap());
+        members.control(id).snapshot_counter(counter) > Some(0)
+    };
+    until(|| (0..3).all(|id| purges(&members, id, LogStart)));
+    members.wipe(2);
+    members.start::<First>(2);
+    members.await_service(2);
+    until(|| purges(&members, 2, Purges));
+    assert_eq!(members.control(2).snapshot_counter(LoggedKeep), Some(3));
+}
+
+#[test]
 fn old_default_snapshots_are_removed_but_neither_the_log_nor_a_requested_snapshot() {
-    let options = "[properties]\n'coracle.cluster.default.snapshot.log.length' = '2k'";
-    let mut members = Members::new(12_000, options);
+    // The log records no purges, like that of an earlier Coracle.
+    let mut members = Members::new(12_000, "keep_snapshots = 0");
     (0..3).for_each(|id| members.start::<First>(id));
     members.add(1);
     let requested = members.snapshot();
+    members.options = "[properties]\n'coracle.cluster.default.snapshot.log.length' = '2k'";
+    (0..3).for_each(|id| members.start::<First>(id));
     let has_removed = |it: ClusterControl| it.snapshot_counter(Removed) >= Some(2);
     let client = members.connect();
     until(|| client.execute(&0).is_ok() && (0..3).all(|id| has_removed(members.control(id))));

@@ -356,9 +356,12 @@ fn answer_at_once(request: Request, counters: &dyn Counters) -> Option<Verdict> 
 
 fn rules_overview(counters: &dyn Counters) -> Option<Verdict> {
     let number = counters.get(rules::RULES.type_id).unwrap_or(0);
-    done(rules::overview(number, counters.values(rules::NEWEST.type_id)), number)
+    let standbys = counters.get(rules::STANDBY_RULES.type_id).unwrap_or(0);
+    done(rules::overview(number, counters.values(rules::NEWEST.type_id), standbys), number)
 }
 
 fn limits_overview(counters: &dyn Counters) -> Option<Verdict> {
-    done(rules::limits_overview(counters.values(rules::LIMITS.type_id)), 0)
+    let [values, constants] =
+        [rules::LIMITS, rules::CONSTANTS].map(|it| counters.values(it.type_id));
+    done(rules::limits_overview(values, constants), 0)
 }
