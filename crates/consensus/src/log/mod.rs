@@ -385,6 +385,12 @@ impl Context {
         // Only the leader that requested the termination waits for the other members.
         let leads =
             self.leadership.role == Role::Leader && self.leadership.term == termination.term;
+        if leads {
+            self.keep_ended_members_active();
+        }
+        // The result of a snapshot is known only once its record is durable.
+        let is_syncing = self.control.snapshot.is_none() && self.control.reports.is_own_under_way();
+        let is_done = termination.services_done && !is_syncing;
         match termination.deadline {
             // The services have not been asked to terminate yet.
             None => {
@@ -398,16 +404,16 @@ impl Context {
                 }
             }
             Some(deadline) if leads => {
-                let acknowledged = termination.services_done && self.have_followers_ended();
-                if acknowledged || deadline <= now {
+                if is_done && self.have_followers_ended() || deadline <= now {
                     self.end_termination(termination);
                 }
             }
-            Some(deadline) => {
+            Some(deadline) if is_done || deadline <= now => {
                 if termination.services_done
                     && self.leadership.term == termination.term
                     && let Some(leader) = self.leadership.leader
                 {
+                    self.report_last_snapshot(leader, termination.position);
                     let message = TerminationAck {
                         leadership_term_id: termination.term,
                         log_position: termination.position,
@@ -415,9 +421,19 @@ impl Context {
                     };
                     self.send(leader, PeerMessage::TerminationAck(message));
                 }
-                if termination.services_done || deadline <= now {
-                    self.end_termination(termination);
-                }
+                self.end_termination(termination);
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// A follower that has acknowledged the termination sends nothing more. The leader must not
+    /// take that for a failure: it would step down during a long snapshot of its own, or count the
+    /// follower's snapshot as missing.
+    fn keep_ended_members_active(&mut self) {
+        for &id in &self.config.members {
+            if let Some(member) = self.members.get_mut(id).filter(|it| it.terminated) {
+                member.last_report_at = Some(self.now.mono);
             }
         }
     }

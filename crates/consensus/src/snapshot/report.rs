@@ -115,6 +115,11 @@ struct Tally {
 }
 
 impl SnapshotReports {
+    /// Whether this member's newest snapshot has neither failed nor become durable.
+    pub(crate) fn is_own_under_way(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| own.state == SnapshotState::UnderWay)
+    }
+
     /// Updates the state of this member's snapshot.
     ///
     /// `pending` is the snapshot under way, if there is one: its position, and the recordings of
@@ -284,14 +289,29 @@ impl Context {
         // An outgoing message is held back until all earlier writes to disk are durable. A report
         // could be outdated by then, so this member sends none while such writes are pending.
         let Some(leader) = self.leadership.leader.filter(|_| is_durable) else { return };
-        if let Some((log_position, state)) =
-            reports.take_due_report((leader, self.leadership.term), interval, now)
+        if let Some(report) = reports.take_due_report((leader, self.leadership.term), interval, now)
         {
-            let (leadership_term_id, follower_member_id) = (self.leadership.term, self.id());
-            let message =
-                SnapshotPosition { leadership_term_id, log_position, follower_member_id, state };
-            self.send(leader, PeerMessage::SnapshotPosition(message));
+            self.send_snapshot_report(leader, report);
         }
+    }
+
+    /// As a follower that ends at `position`: reports its snapshot there, because it cannot repeat
+    /// the report later.
+    pub(crate) fn report_last_snapshot(&mut self, leader: MemberId, position: Position) {
+        if let Some(own) = self.control.reports.own.as_ref().filter(|it| it.position == position) {
+            self.send_snapshot_report(leader, (position, own.state));
+        }
+    }
+
+    fn send_snapshot_report(
+        &mut self,
+        leader: MemberId,
+        (log_position, state): (Position, SnapshotState),
+    ) {
+        let (leadership_term_id, follower_member_id) = (self.leadership.term, self.id());
+        let message =
+            SnapshotPosition { leadership_term_id, log_position, follower_member_id, state };
+        self.send(leader, PeerMessage::SnapshotPosition(message));
     }
 }
 

@@ -1,8 +1,8 @@
 //! An operator who suspends the cluster, and believes the verdict of `coracle suspend` (I-58 in
 //! docs/internals/invariants.md).
 
-use cluster::control::{self, Counters, Execution, Request};
-use memory::counters::CountersReader;
+use cluster::control::{self, Counters, Execution, Request, Verdict};
+use memory::counters::{CounterReader, CountersReader};
 use runtime::Nanos;
 use runtime::random::Rng;
 use wire::cluster::log::{ClusterAction, ClusterActionRequest};
@@ -11,6 +11,7 @@ use wire::frame::DATA_HEADER_LENGTH;
 use wire::message::Message as _;
 
 use super::Failure;
+use super::fixture::Fixture;
 use super::frames::ALIGNMENT;
 use super::node::DRIVER_DIRECTORY;
 use super::plan::FaultKind;
@@ -24,12 +25,14 @@ const POLLS_MAX: usize = 100;
 /// The counters of one process of a member.
 pub(super) struct MemberCounters {
     reader: CountersReader,
+    /// These keep their values when the member ends, and its driver frees the counters.
+    readers: Vec<(CounterTypeId, CounterReader)>,
     is_running: bool,
 }
 
 impl Counters for MemberCounters {
     fn get(&self, type_id: CounterTypeId) -> Option<i64> {
-        self.reader.records().find(|it| it.type_id == type_id).map(|it| it.value)
+        self.readers.iter().find(|it| it.0 == type_id).map(|it| it.1.get())
     }
 
     fn values(&self, type_id: CounterTypeId) -> Vec<(i32, i64)> {
@@ -47,6 +50,11 @@ impl Counters for MemberCounters {
     fn is_running(&self) -> bool {
         self.is_running
     }
+
+    fn endpoint_of(&self, member_id: i32) -> Option<String> {
+        let prefix = format!(" memberId={member_id} endpoint=");
+        self.reader.records().find_map(|it| Some(it.label.split_once(&prefix)?.1.to_string()))
+    }
 }
 
 /// Whether these whole frames of the log have a suspension.
@@ -60,6 +68,33 @@ fn has_suspension(mut log: &[u8]) -> bool {
         log = log.get(length.max(1).next_multiple_of(ALIGNMENT)..).unwrap_or_default();
     }
     false
+}
+
+impl Fixture {
+    /// Makes a request as a command on the host of a member does, and waits for the verdict.
+    ///
+    /// # Errors
+    /// An invariant is violated, the member is down, or there is no verdict within a minute.
+    pub fn operate(&mut self, member: usize, request: Request) -> Result<Verdict, Failure> {
+        let run = &mut self.simulation;
+        let Some(mut counters) = run.counters_of(member) else {
+            return Err(run.failure(format!("member {member} has no counters")));
+        };
+        let mut execution = match Execution::begin(request, &mut counters) {
+            Ok(execution) => execution,
+            Err(verdict) => return Ok(verdict),
+        };
+        let process = run.members[member].id;
+        for _ in 0..60 * POLLS_MAX {
+            run.run(POLL_INTERVAL)?;
+            counters.is_running = process.is_some_and(|it| run.world.halts(it).is_empty())
+                && run.members[member].id == process;
+            if let Some(verdict) = execution.poll(&mut counters) {
+                return Ok(verdict);
+            }
+        }
+        Err(run.failure(format!("no verdict on {request:?}")))
+    }
 }
 
 impl SimulationRun {
@@ -117,6 +152,8 @@ impl SimulationRun {
 
     pub(super) fn counters_of(&self, member: usize) -> Option<MemberCounters> {
         let reader = counters::open(&self.ports_of(member), DRIVER_DIRECTORY).ok()?;
-        Some(MemberCounters { reader, is_running: true })
+        let readers =
+            reader.records().filter_map(|it| Some((it.type_id, reader.reader(it.id).ok()?)));
+        Some(MemberCounters { readers: readers.collect(), reader, is_running: true })
     }
 }

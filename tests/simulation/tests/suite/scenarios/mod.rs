@@ -35,6 +35,7 @@ mod secret;
 mod service_faults;
 mod services;
 mod sessions;
+mod shutdown;
 mod single_node;
 mod slow_snapshots;
 mod snapshots;
