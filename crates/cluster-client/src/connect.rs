@@ -312,7 +312,9 @@ impl Connect {
                 log_identity,
                 is_attachable,
                 allows_batches,
+                member_count,
             } => {
+                member_count.into_iter().for_each(|count| context.announced.note_count(count));
                 let opened = SessionOpened {
                     session_id,
                     leadership_term_id,

@@ -141,6 +141,7 @@ pub(crate) enum Answer {
         log_identity: Option<LogIdentity>,
         is_attachable: bool,
         allows_batches: bool,
+        member_count: Option<usize>,
     },
     Redirect {
         leadership_term_id: i64,
@@ -175,6 +176,9 @@ pub(crate) fn decode_answer(message: &[u8], correlation_id: i64) -> Option<Answe
                     log_identity: LogIdentity::from_detail(&detail),
                     is_attachable: detail.split(',').any(|part| part == ATTACH_DETAIL),
                     allows_batches: detail.split(',').any(|part| part == BATCH_DETAIL),
+                    member_count: detail
+                        .split(',')
+                        .find_map(|it| it.strip_prefix("members=")?.parse().ok()),
                 }),
                 EventCode::Redirect => Some(Answer::Redirect {
                     leadership_term_id: event.leadership_term_id,
@@ -319,6 +323,7 @@ mod tests {
             log_identity: None,
             is_attachable: false,
             allows_batches: false,
+            member_count: None,
         };
         assert_eq!(decode_answer(&event(EventCode::Ok, b""), 9), Some(opened(None)));
         let with_limit = event(EventCode::Ok, b"longest-message=8160");

@@ -1,6 +1,6 @@
 //! The list of member endpoints: `id=host:port,id=host:port`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// The ingress endpoint of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,19 +46,33 @@ fn parse_one(part: &str) -> Result<MemberEndpoint, EndpointsError> {
 /// They supplement the configured endpoints, and never replace them: the client may be unable to
 /// reach a member by the name that the other members use.
 #[derive(Clone, Debug, Default)]
-pub struct AnnouncedEndpoints(Arc<Mutex<Arc<[MemberEndpoint]>>>);
+pub struct AnnouncedEndpoints {
+    members: Arc<Mutex<Arc<[MemberEndpoint]>>>,
+    first_count: Arc<OnceLock<usize>>,
+}
 
 impl AnnouncedEndpoints {
     /// Returns the first endpoint of the list. Ignores a list that is empty or invalid.
     pub(crate) fn learn(&self, list: &[u8]) -> Option<MemberEndpoint> {
         let members = parse_endpoints(str::from_utf8(list).ok()?).ok()?;
         let first = members.first()?.clone();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = members.into();
+        self.note_count(members.len());
+        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members.into();
         Some(first)
     }
 
+    /// A session learns the number of members before any list, and the first query may come later.
+    pub(crate) fn note_count(&self, count: usize) {
+        self.first_count.get_or_init(|| count);
+    }
+
+    /// How many members the cluster had when this client first reached it.
+    pub(crate) fn first_count(&self) -> usize {
+        self.first_count.get().copied().unwrap_or(usize::MAX)
+    }
+
     pub(crate) fn members(&self) -> Arc<[MemberEndpoint]> {
-        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.members.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

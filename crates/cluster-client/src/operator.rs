@@ -9,6 +9,9 @@ use crate::greeting::response_channel;
 
 /// Sends each request once, and never blocks. The driver must have an operator's key.
 pub struct OperatorClient {
+    handle: Handle,
+    /// What follows the endpoint in each channel.
+    parameters: String,
     requests: Vec<Resource<ExclusivePublication>>,
     responses: Resource<Subscription>,
     assembler: FragmentAssembler,
@@ -19,20 +22,25 @@ impl OperatorClient {
     /// `members` are consensus endpoints. The answers arrive at the endpoint `local`.
     #[must_use]
     pub fn new(handle: &Handle, members: &[String], local: &str) -> Self {
-        let number = handle.random_id();
-        let channel = |endpoint: &str| {
-            format!("aeron:udp?endpoint={endpoint}|term-length=256k|greet={number}")
-        };
-        let responses = Resource::Requested(handle.add_subscription(&channel(local), STREAM));
-        let add = |it: &String| {
-            Resource::Requested(handle.add_exclusive_publication(&channel(it), STREAM))
-        };
-        Self {
-            requests: members.iter().map(add).collect(),
-            responses,
+        let parameters = format!("term-length=256k|greet={}", handle.random_id());
+        let channel = format!("aeron:udp?endpoint={local}|{parameters}");
+        let mut client = Self {
+            handle: handle.clone(),
+            parameters,
+            requests: Vec::new(),
+            responses: Resource::Requested(handle.add_subscription(&channel, STREAM)),
             assembler: FragmentAssembler::new(),
             last_id: 0,
-        }
+        };
+        members.iter().for_each(|endpoint| client.add(endpoint));
+        client
+    }
+
+    /// Connects to a further member, which gets the next index.
+    pub fn add(&mut self, endpoint: &str) {
+        let channel = format!("aeron:udp?endpoint={endpoint}|{}", self.parameters);
+        let pending = self.handle.add_exclusive_publication(&channel, STREAM);
+        self.requests.push(Resource::Requested(pending));
     }
 
     /// Returns the id of the request, or `None` while the member with this index is not connected.

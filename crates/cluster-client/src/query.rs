@@ -125,9 +125,8 @@ enum ResponseSubscription {
 struct Router {
     members: Vec<Member>,
     announced: AnnouncedEndpoints,
-    /// Whether the client has listed all members, and so also asks those that are added. `None`
-    /// until the cluster has announced its members.
-    asks_all: Option<bool>,
+    /// Whether the client has listed all members, and so also asks those that are added.
+    asks_all: bool,
     /// Announced members that have no session yet.
     added: Vec<MemberEndpoint>,
     /// When a member last sent something, or else when the client began to connect.
@@ -180,7 +179,7 @@ impl QueryClient {
         let router = Router {
             members: members.collect(),
             announced: AnnouncedEndpoints::default(),
-            asks_all: None,
+            asks_all: false,
             added: Vec::new(),
             heard_at: now.mono,
             first_heard_at: None,
@@ -394,8 +393,9 @@ impl Router {
         // is older than the cluster's.
         let has_left = self.members.iter().any(|it| it.location.is_absent_from(&announced));
         let has_endpoints = self.members.iter().all(|it| it.id() >= 0);
-        let is_complete = self.members.len() >= announced.len() || has_left;
-        if *self.asks_all.get_or_insert(is_complete && has_endpoints) {
+        let is_complete = self.members.len() >= self.announced.first_count() || has_left;
+        self.asks_all |= is_complete && has_endpoints;
+        if self.asks_all {
             let is_new = |new: &&MemberEndpoint| !self.members.iter().any(|it| it.location.is(new));
             self.added = announced.iter().filter(is_new).cloned().collect();
         }

@@ -25,6 +25,7 @@ mod transport;
 #[doc(hidden)]
 pub use features::{clocks, fingerprints, operators::control, repair, rules};
 pub use features::{retention, statistics, transfer};
+pub use files::member_list::present_members;
 pub use member::counters;
 pub use member::launch::{ConsensusModule, LaunchError, launch};
 pub use options::{config, members};

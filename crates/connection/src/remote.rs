@@ -1,5 +1,7 @@
 //! [`RemoteCluster`]: operates a cluster from any host.
 
+mod roster;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -11,6 +13,7 @@ use wire::cluster::operator::{Command, Outcome};
 use super::media_driver::MediaDriver;
 use super::members::{self, LocalEndpoint};
 use super::{ConnectOptions, ConnectionError};
+use roster::Roster;
 
 /// Why no verdict of the leader has arrived. A client is built without the crate that has the
 /// member's own doubts.
@@ -39,9 +42,24 @@ pub struct Response {
     pub text: String,
 }
 
+/// What a member has answered to `describe`.
+#[derive(Clone, Debug)]
+pub struct Description<T = String> {
+    /// The consensus endpoint.
+    pub endpoint: String,
+    /// Whether the operator's list has the member. Otherwise another member has named it.
+    pub is_named: bool,
+    /// Its status, or why there is none.
+    pub status: Result<T, String>,
+}
+
 /// A connection to all members, with an operator's key. Its driver runs only during its calls.
 pub struct RemoteCluster {
-    endpoints: Vec<String>,
+    roster: Roster,
+    /// Whether the operator has named a single endpoint, and so describes only that member.
+    is_single: bool,
+    /// By the id of each open `FindLeader`: the index of its endpoint.
+    inquiries: BTreeMap<i64, usize>,
     operator: OperatorClient,
     client: client::Client,
     driver: MediaDriver,
@@ -54,14 +72,10 @@ fn failed(error: impl ToString) -> ConnectionError {
 }
 
 impl RemoteCluster {
-    /// `members` has the form that clients use, but a port in it is a consensus port.
-    pub fn connect(
-        members: &str,
-        base_port: u16,
-        key_file: &Path,
-    ) -> Result<Self, ConnectionError> {
+    /// `list` has the form that clients use, but a port in it is a consensus port.
+    pub fn connect(list: &str, base_port: u16, key_file: &Path) -> Result<Self, ConnectionError> {
         // The consensus port follows the ingress port.
-        let members = members::parse(members, base_port.saturating_add(1))?;
+        let members = members::parse(list, base_port.saturating_add(1))?;
         let (ports, now) = (os::ports(None).map_err(failed)?, os::clock::now());
         let mut driver = MediaDriver::new(&ConnectOptions::new().key_file(key_file), false)?;
         if let Some(key) = driver.key(&ports, now)?.filter(|it| it.role() != Role::Operator) {
@@ -81,13 +95,9 @@ impl RemoteCluster {
         };
         let endpoints: Vec<_> = members.iter().map(members::Member::endpoint).collect();
         let operator = OperatorClient::new(&client.handle(), &endpoints, &local);
-        Ok(Self { endpoints, operator, client, driver, ports, responses: BTreeMap::new() })
-    }
-
-    /// The consensus endpoints of the members.
-    #[must_use]
-    pub fn endpoints(&self) -> &[String] {
-        &self.endpoints
+        let is_single = matches!(&endpoints[..], [only] if list.contains(only.as_str()));
+        let (roster, (inquiries, responses)) = (Roster::new(&endpoints), Default::default());
+        Ok(Self { roster, is_single, inquiries, operator, client, driver, ports, responses })
     }
 
     /// Keeps the connection alive for this long.
@@ -97,15 +107,18 @@ impl RemoteCluster {
         Ok(())
     }
 
-    /// For each member its status as JSON, or why there is none.
-    pub fn describe(
-        &mut self,
-        timeout: Nanos,
-    ) -> Result<Vec<Result<String, String>>, ConnectionError> {
-        let answers = self.ask_all(Command::Describe, timeout)?.into_iter();
+    /// The status of each member, as JSON. The members of the operator's list come first.
+    pub fn describe(&mut self, timeout: Nanos) -> Result<Vec<Description>, ConnectionError> {
+        let answers = self.ask_all(Command::Describe, timeout)?.into_iter().enumerate();
         let text =
             |it: Response| if it.outcome == Outcome::Done { Ok(it.text) } else { Err(it.text) };
-        Ok(answers.map(|answer| answer.and_then(text)).collect())
+        let wanted = answers.filter(|it| self.roster.is_wanted(it.0));
+        let descriptions = wanted.map(|(index, answer)| Description {
+            endpoint: self.roster.endpoint(index).to_string(),
+            is_named: self.roster.is_named(index),
+            status: answer.and_then(text),
+        });
+        Ok(descriptions.collect())
     }
 
     /// Why members refuse this operator, or are refused.
@@ -172,7 +185,9 @@ impl RemoteCluster {
             let refusals = self.refusals().filter(|_| now - start >= REFUSAL_PATIENCE);
             if now >= deadline || refusals.is_some() && answers.iter().all(Result::is_err) {
                 let texts = answers.into_iter().map(|it| it.map_or_else(|it| it, |it| it.text));
-                let states = self.endpoints.iter().zip(texts).map(|(at, it)| format!("{at}: {it}"));
+                let states = texts
+                    .enumerate()
+                    .map(|(index, it)| format!("{}: {it}", self.roster.endpoint(index)));
                 let states: Vec<_> = states.chain(refusals).collect();
                 return Err(failed(format!("no leader was found: {}", states.join("; "))));
             }
@@ -187,14 +202,21 @@ impl RemoteCluster {
         command: Command,
         timeout: Nanos,
     ) -> Result<Vec<Result<Response, String>>, ConnectionError> {
-        let deadline = os::clock::now_mono() + timeout;
-        let mut ids = vec![None; self.endpoints.len()];
-        let mut answers = vec![Err("no answer".to_string()); ids.len()];
+        let (start, no_answer) = (os::clock::now_mono(), || Err("no answer".to_string()));
+        let mut ids = vec![None; self.roster.len()];
+        let mut answers = vec![no_answer(); ids.len()];
+        let mut deadline = start + timeout;
+        // Until then, a member may still answer under the name that the operator has for it.
+        let widens_at = start + Nanos(ROUND.0 / 2);
+        let may_widen = command == Command::FindLeader || !self.is_single;
         self.responses.clear();
-        while self.step()? < deadline && answers.iter().any(Result::is_err) {
+        self.inquiries.clear();
+        self.roster.begin_round();
+        loop {
+            let now = self.step()?;
             for (index, (id, answer)) in ids.iter_mut().zip(&mut answers).enumerate() {
                 if id.is_none() {
-                    match self.operator.send(index, command, -1) {
+                    match self.send(index, command) {
                         Ok(sent) => *id = sent,
                         Err(error) => *answer = Err(error.to_string()),
                     }
@@ -203,10 +225,32 @@ impl RemoteCluster {
                 }
             }
             if command == Command::FindLeader && answers.iter().any(is_done) {
-                break;
+                return Ok(answers);
+            }
+            let is_complete =
+                (0..ids.len()).all(|it| answers[it].is_ok() || !self.roster.is_wanted(it));
+            if may_widen
+                && (is_complete || now >= widens_at)
+                && let Some(endpoint) = self.roster.add_missing(|it| answers[it].is_ok())
+            {
+                self.operator.add(endpoint);
+                ids.push(None);
+                answers.push(no_answer());
+                deadline = now + timeout;
+            } else if is_complete || now >= deadline {
+                return Ok(answers);
             }
         }
-        Ok(answers)
+    }
+
+    /// Each command follows a `FindLeader`, whose answer names the present members.
+    fn send(&mut self, index: usize, command: Command) -> Result<Option<i64>, client::AddError> {
+        let Some(id) = self.operator.send(index, Command::FindLeader, -1)? else { return Ok(None) };
+        self.inquiries.insert(id, index);
+        match command {
+            Command::FindLeader => Ok(Some(id)),
+            _ => self.operator.send(index, command, -1),
+        }
     }
 
     fn step(&mut self) -> Result<Nanos, ConnectionError> {
@@ -216,7 +260,11 @@ impl RemoteCluster {
         let received = self.operator.poll(|it| {
             let (outcome, leader_member_id) = (it.outcome, it.leader_member_id);
             let text = String::from_utf8_lossy(it.text).into_owned();
-            self.responses.insert(it.request_id, Response { outcome, leader_member_id, text });
+            let mut response = Response { outcome, leader_member_id, text };
+            if let Some(index) = self.inquiries.remove(&it.request_id) {
+                self.roster.learn(index, &mut response);
+            }
+            self.responses.insert(it.request_id, response);
         });
         if work.done + received == 0 {
             self.ports.network.wait(Nanos::from_millis(2));

@@ -58,13 +58,6 @@ pub enum Finding {
     NotChecked(String),
 }
 
-/// One finding for each other member. `recorded_mtu` is that of the member's log, which keeps the
-/// MTU with which it began, whatever the options say now.
-#[must_use]
-pub fn check(config: &Config, recorded_mtu: Option<i32>) -> Vec<Finding> {
-    check_members(config, &own_and_others(config).1, recorded_mtu)
-}
-
 /// Refuses the first start of a member whose path to another one drops long datagrams. A member
 /// that does not answer yet tries the path at its own first start.
 pub(crate) fn check_first_start(config: &Config) -> io::Result<()> {
@@ -75,7 +68,7 @@ pub(crate) fn check_first_start(config: &Config) -> io::Result<()> {
     let findings = std::thread::scope(|scope| {
         // If the port cannot be bound, the launch says so.
         scope.spawn(|| answer_probes(&own.consensus, &is_done));
-        let findings = check_members(config, &others, None);
+        let findings = check(config, &others, None);
         // Relaxed: publishes no other data.
         is_done.store(true, Ordering::Relaxed);
         findings
@@ -113,11 +106,10 @@ fn answer_probes(endpoint: &str, is_done: &AtomicBool) -> io::Result<()> {
     Ok(())
 }
 
-fn check_members(
-    config: &Config,
-    others: &[ClusterMember],
-    recorded_mtu: Option<i32>,
-) -> Vec<Finding> {
+/// One finding for each of `others`. `recorded_mtu` is that of the member's log, which keeps the
+/// MTU with which it began, whatever the options say now.
+#[must_use]
+pub fn check(config: &Config, others: &[ClusterMember], recorded_mtu: Option<i32>) -> Vec<Finding> {
     let (length, stream_id) = (
         (
             longest_datagram(config, recorded_mtu),

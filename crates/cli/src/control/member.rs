@@ -21,6 +21,8 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(100);
 const REPEAT_INTERVAL: Nanos = Nanos::from_secs(2);
 /// Time limit of one request. The leader itself gives one up after 3 s.
 const REQUEST_TIMEOUT: Nanos = Nanos::from_secs(10);
+const NO_LEADER: &str = "this member knows no sound leader, so its list may be outdated: run the \
+                         command on the leader's host";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -104,6 +106,15 @@ fn resize(members: &[(MemberId, Part)], count: i32) -> Option<MemberChange> {
     under_way.chain((0..count).map(MemberId)).chain(listed).find_map(step)
 }
 
+impl Place<'_> {
+    /// Whether a table has come from the cluster. A node that has not reached the cluster yet shows
+    /// its configured members as voters.
+    fn knows_cluster(&self, table: &str) -> bool {
+        matches!(self, Self::Remote(_))
+            || table.split_whitespace().any(|word| matches!(word, "leads" | "unlisted"))
+    }
+}
+
 impl Target {
     /// The names of members that are about to start may have no address before `deadline`.
     fn open(&self, deadline: Nanos) -> Result<Place<'_>, Failure> {
@@ -133,15 +144,19 @@ impl Target {
             let listed = place.execute(Request::Members, REQUEST_TIMEOUT);
             let answer = match listed {
                 Ok(Answer { outcome: Outcome::Done, text, .. }) => {
-                    let Some(change) = next(&Part::read_table(&text)) else {
-                        return after_change(output::print(format_args!("{text}\n")));
+                    let is_pending = |change| {
+                        requested.is_some_and(|(it, at)| it == change && now < at + REPEAT_INTERVAL)
                     };
-                    if requested.is_some_and(|(it, at)| it == change && now < at + REPEAT_INTERVAL)
-                    {
-                        None
-                    } else {
-                        requested = Some((change, now));
-                        Some(place.execute(Request::ChangeMembers(change), REQUEST_TIMEOUT))
+                    match next(&Part::read_table(&text)) {
+                        None if is_accepted || place.knows_cluster(&text) => {
+                            return after_change(output::print(format_args!("{text}\n")));
+                        }
+                        None => Some(Err(NO_LEADER.into())),
+                        Some(change) if is_pending(change) => None,
+                        Some(change) => {
+                            requested = Some((change, now));
+                            Some(place.execute(Request::ChangeMembers(change), REQUEST_TIMEOUT))
+                        }
                     }
                 }
                 other => Some(other),
@@ -184,6 +199,8 @@ mod tests {
         assert_eq!(next("0 voter, 1 voter, 2 voter", 1), Some(MemberChange::Remove(MemberId(2))));
         assert_eq!(next("1 voter, 7 voter", 2), Some(MemberChange::Add(MemberId(0))));
         assert_eq!(next("member part, 0 voter, 1 voter, 2 unlisted", 2), None);
+        assert_eq!(next("0 voter, 1 unknown", 2), Some(MemberChange::Add(MemberId(1))));
+        assert_eq!(next("0 voter, 1 unknown", 1), Some(MemberChange::Remove(MemberId(1))));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle::connection::remote::RemoteCluster;
+use coracle::connection::remote::{Description, RemoteCluster};
 use coracle::monitor::Status;
 use coracle::runtime::Nanos;
 
@@ -35,13 +35,16 @@ impl RemoteFlags {
 }
 
 /// For each member its status, or why there is none.
-pub(crate) fn statuses(
-    cluster: &mut RemoteCluster,
-) -> Result<Vec<Result<Status, String>>, Failure> {
-    let texts = cluster.describe(STATUS_TIMEOUT)?;
-    if let Some(refusals) = cluster.refusals().filter(|_| texts.iter().all(Result::is_err)) {
+pub(crate) fn statuses(cluster: &mut RemoteCluster) -> Result<Vec<Description<Status>>, Failure> {
+    let all = cluster.describe(STATUS_TIMEOUT)?;
+    if let Some(refusals) = cluster.refusals().filter(|_| all.iter().all(|it| it.status.is_err())) {
         return Err(refusals.into());
     }
     let parse = |text: String| serde_json::from_str(&text).map_err(|error| error.to_string());
-    Ok(texts.into_iter().map(|text| text.and_then(parse)).collect())
+    let parsed = all.into_iter().map(|Description { endpoint, is_named, status }| Description {
+        endpoint,
+        is_named,
+        status: status.and_then(parse),
+    });
+    Ok(parsed.collect())
 }

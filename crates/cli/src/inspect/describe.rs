@@ -12,7 +12,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
+use coracle::cluster::present_members;
 use coracle::cluster::recording_log::FILE_NAME;
+use coracle::consensus::MemberId;
 use coracle::directory::DriverDirectory;
 use coracle::memory::error_log::ErrorRecord;
 pub(crate) use coracle::monitor::errors_in_mark_file as errors_in;
@@ -139,9 +141,12 @@ pub(crate) fn description(member: &Member, now: Now) -> Result<String, Failure> 
         }
         _ => text += ": not running\n",
     }
-    if let Some(settings) = &member.settings {
+    if let Some((settings, directory)) =
+        member.settings.as_ref().zip(member.cluster_directory.as_ref())
+    {
         text += "members\n";
-        for peer in settings.members()? {
+        let (files, own) = (Arc::new(ReadOnlyFiles) as _, MemberId(settings.member_id));
+        for peer in present_members(&files, directory, own, &settings.members()?)? {
             let line = format!(
                 "  {}: ingress {}, consensus {}, log {}, catchup {}, archive {}\n",
                 peer.id.0, peer.ingress, peer.consensus, peer.log, peer.catchup, peer.archive
@@ -301,7 +306,8 @@ fn health(status: &Status) -> String {
     let Some(progress) = status.consensus().and_then(|it| it.progress.as_ref()) else {
         return String::new();
     };
-    let summary = status.summary.as_ref().map_or("not reported", |summary| &summary.text);
+    let lack = if progress.is_unlisted { "this node is no member" } else { "not reported" };
+    let summary = status.summary.as_ref().map_or(lack, |summary| &summary.text);
     let mut text = format!("health     {summary}\n");
     for peer in &progress.members {
         let host = peer.host.as_ref().map(|host| format!(" at {}", output::printable(host)));

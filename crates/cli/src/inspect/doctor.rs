@@ -8,6 +8,9 @@ mod storage;
 
 use std::path::PathBuf;
 
+use coracle::cluster::members::{self, ClusterMember};
+use coracle::cluster::present_members;
+use coracle::consensus::MemberId;
 use coracle::monitor::Observer;
 use coracle::os;
 use coracle::path_mtu::{self, Finding};
@@ -68,6 +71,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if has_failure { Err(NegativeResult.into()) } else { Ok(()) }
 }
 
+/// The other members, after all changes that this member has stored.
+fn other_members(config: &coracle::node::Config) -> Vec<ClusterMember> {
+    let member = &config.cluster.member;
+    let (configured, own) =
+        (members::parse(&member.members).unwrap_or_default(), MemberId(member.member_id));
+    let files = std::sync::Arc::new(crate::repair::recordings::ReadOnlyFiles) as _;
+    let mut all =
+        present_members(&files, &member.directory, own, &configured).unwrap_or(configured);
+    all.retain(|it| it.id != own);
+    all
+}
+
 /// The subject and the verdict of each check.
 fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
     let (node, has_files) = match read_config(&arguments.paths) {
@@ -105,9 +120,11 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
 fn check_paths(config: &coracle::node::Config) -> impl Iterator<Item = Verdict> {
     let log = log_end::read(&config.cluster.member.directory, &config.archive.storage.directory);
     let recorded_mtu = log.ok().flatten().map(|(_, recording)| recording.mtu_length);
-    path_mtu::check(config, recorded_mtu).into_iter().map(|finding| match finding {
-        Finding::Carries(text) => Verdict::Ok(text),
-        Finding::Drops(text) | Finding::NotChecked(text) => Verdict::Warning(text),
+    path_mtu::check(config, &other_members(config), recorded_mtu).into_iter().map(|finding| {
+        match finding {
+            Finding::Carries(text) => Verdict::Ok(text),
+            Finding::Drops(text) | Finding::NotChecked(text) => Verdict::Warning(text),
+        }
     })
 }
 

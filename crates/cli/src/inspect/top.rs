@@ -65,9 +65,8 @@ impl Source {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut cluster = arguments.remote.connect(arguments.places.join(","))?;
-    let places = cluster.as_ref().map_or(&arguments.places[..], |it| it.endpoints());
-    let others = places.iter().filter(|_| cluster.is_none());
-    let mut sources = others.map(|it| Source::new(it)).collect::<Result<Vec<_>, _>>()?;
+    let places = if cluster.is_some() { &[] } else { &arguments.places[..] };
+    let mut sources = places.iter().map(|it| Source::new(it)).collect::<Result<Vec<_>, _>>()?;
     let mut readings: Vec<Reading> = places.iter().map(|place| Reading::new(place)).collect();
     let is_terminal = std::io::stdout().is_terminal();
     for index in 0..arguments.count.unwrap_or(u64::MAX) {
@@ -75,10 +74,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         match &mut cluster {
             Some(cluster) => {
                 cluster.wait(pause)?;
-                readings
-                    .iter_mut()
-                    .zip(statuses(cluster)?)
-                    .for_each(|(it, status)| it.update(status));
+                // Members come and go between two screens.
+                let mut earlier = std::mem::take(&mut readings);
+                for member in statuses(cluster)? {
+                    let known = earlier.extract_if(.., |it| it.place == member.endpoint).next();
+                    let mut reading = known.unwrap_or_else(|| Reading::new(&member.endpoint));
+                    reading.update(member.status);
+                    readings.push(reading);
+                }
             }
             None => os::thread::sleep(pause),
         }

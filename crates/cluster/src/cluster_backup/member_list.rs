@@ -53,6 +53,8 @@ pub(super) struct MemberList {
     pub(super) members: Vec<ClusterMember>,
     background: Box<dyn Background>,
     state: State,
+    /// Whether `members` has changed since the last write began.
+    has_news: bool,
 }
 
 /// How far `members` is stored.
@@ -73,43 +75,42 @@ impl MemberList {
         let members = read_members(&*ports.files, directory)?;
         let (files, directory) = (ports.files.clone(), directory.to_path_buf());
         let background = ports.background();
-        let list = Self { files, directory, members, background, state: State::Stored };
+        let list =
+            Self { files, directory, members, background, state: State::Stored, has_news: false };
         list.remove(STOP_FILE_NAME)?;
         Ok(list)
     }
 
-    /// The consensus endpoints that the backup asks, beginning with the configured ones.
-    ///
-    /// A backup that was configured with all members also asks the other endpoints in the stored
-    /// list, so that it finds a machine that has replaced a member. A backup with fewer configured
-    /// endpoints than the list has members asks the configured ones, and the leader that they name,
-    /// unless none of them is in the list any more.
+    /// The consensus endpoints that the backup asks: the configured ones, and then those of the
+    /// members that were added or replaced.
     pub(super) fn endpoints<'a>(
         &'a self,
         configured: impl Iterator<Item = &'a str>,
     ) -> Vec<&'a str> {
         let mut endpoints: Vec<&str> = configured.collect();
-        let is_listed = self.members.iter().any(|it| endpoints.contains(&it.consensus.as_str()));
-        if endpoints.len() >= self.members.len() || !is_listed {
-            for member in &self.members {
-                if !endpoints.contains(&member.consensus.as_str()) {
-                    endpoints.push(&member.consensus);
-                }
+        for member in &self.members {
+            if !endpoints.contains(&member.consensus.as_str()) {
+                endpoints.push(&member.consensus);
             }
         }
         endpoints
     }
 
-    /// If the list has changed, begins to store it. Does nothing while an earlier list is being
-    /// synced: the next query brings the list again.
+    /// If the list has changed, begins to store it.
     pub(super) fn update(&mut self, members: &[ClusterMember]) -> io::Result<()> {
-        if self.is_syncing() || self.members == members && self.state == State::Stored {
+        self.has_news |= self.members != members || self.state == State::Failed;
+        self.members = members.to_vec();
+        self.write_news()
+    }
+
+    fn write_news(&mut self) -> io::Result<()> {
+        if self.is_syncing() || !self.has_news {
             return Ok(());
         }
-        (self.members, self.state) = (members.to_vec(), State::Failed);
+        (self.has_news, self.state) = (false, State::Failed);
         self.remove(NEW_MEMBERS_FILE_NAME)?;
         let file = self.files.create(&self.directory.join(NEW_MEMBERS_FILE_NAME))?;
-        write_all_at(&*file, format!("{}\n", members::to_text(members)).as_bytes(), 0)?;
+        write_all_at(&*file, format!("{}\n", members::to_text(&self.members)).as_bytes(), 0)?;
         let (files, directories) = (vec![file], Vec::new());
         self.background.submit(Job::Sync { files, sync: SyncKind::All, directories });
         self.state = State::SyncingFile;
@@ -131,7 +132,7 @@ impl MemberList {
         }
         if state == State::SyncingDirectory {
             self.state = State::Stored;
-            return Ok(());
+            return self.write_news();
         }
         let [from, to] =
             [NEW_MEMBERS_FILE_NAME, MEMBERS_FILE_NAME].map(|it| self.directory.join(it));

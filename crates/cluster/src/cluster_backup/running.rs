@@ -338,6 +338,12 @@ impl Running {
         self.attempts.on_source(&source);
         self.identity.admit(source.identity, self.has_log)?;
         source.check(&self.recording_log.terms())?;
+        // The members may change during a long round. The first list waits for the end of a round,
+        // because its file marks the directory as a copy.
+        if !self.members.members.is_empty() {
+            let stored = self.members.update(&source.members);
+            self.check_member_list(stored, now);
+        }
         if let Phase::Connect(connecting) = &self.phase
             && source.continues(&connecting.source)
             && source.identity == connecting.source.identity

@@ -78,7 +78,9 @@ impl CounterSet {
 
     /// Takes the counters that the driver has created.
     pub(crate) fn publish(&mut self) {
-        while self.counters.get_mut(self.answered).is_some_and(|it| it.1.poll().is_some()) {
+        while let Some((_, counter)) = self.counters.get_mut(self.answered)
+            && (!counter.is_pending() || counter.poll().is_some())
+        {
             self.answered += 1;
         }
     }
@@ -105,10 +107,15 @@ mod tests {
         let (_, mut client) =
             connect_in_new_process(&mut world, host, client_config("/dev/shm/driver"));
         let (handle, mut counters) = (client.handle(), CounterSet::new(&client.handle(), 7));
-        counters.set_detailed(SOURCE_MEMBER, Some(2), || " of=2".into(), -1);
+        counters.set_detailed(SOURCE_MEMBER, Some(1), String::new, -1);
         assert!(!counters.is_published());
-        for _ in 0..20 {
+        for pass in 0..40 {
             counters.add(STATE, 1);
+            // A counter that follows a removal gets its value too.
+            if pass == 20 {
+                counters.retain(SOURCE_MEMBER, |_| false);
+                counters.set_detailed(SOURCE_MEMBER, Some(2), || " of=2".into(), -1);
+            }
             counters.publish();
             let _ = client.do_work(world.now(host)).unwrap();
             world.wake(host);
@@ -119,7 +126,7 @@ mod tests {
         };
         let source = find(SOURCE_MEMBER);
         assert!(counters.is_published());
-        assert_eq!((find(STATE).value, source.value), (20, -1));
+        assert_eq!((find(STATE).value, source.value), (40, -1));
         assert_eq!(source.key[..8], [7, 0, 0, 0, 2, 0, 0, 0]);
         assert_eq!(source.label, "ClusterBackup source member id - clusterId=7 of=2");
     }

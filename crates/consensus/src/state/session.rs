@@ -486,9 +486,10 @@ impl Sessions {
                 session.is_ok_sent = true;
                 let correlation_id = session.correlation_id;
                 self.uncommitted_ids.push_back((position, id.0 + 1));
+                let members = info.ingress_endpoints.split(',').count();
                 let limit = self
                     .longest_message
-                    .map(|bytes| alloc::format!("{MESSAGE_LIMIT_PREFIX}{bytes}"));
+                    .map(|bytes| alloc::format!("{MESSAGE_LIMIT_PREFIX}{bytes},members={members}"));
                 let log = self.log_identity.map(|identity| identity.to_detail());
                 let attach = self.allows_attachments.then(|| ATTACH_DETAIL.to_string());
                 let batch = self.allows_batches.then(|| BATCH_DETAIL.to_string());

@@ -219,12 +219,15 @@ fn can_restart_help(consensus: &ConsensusStatus, progress: &Progress, history: &
     }
 }
 
-/// `None` if the leader does not report how many members are sound.
+/// `None` if this node is no member, or if the leader does not report how many members are sound.
 fn summarize(
     consensus: &ConsensusStatus,
     progress: &Progress,
     stalls: &[Stall],
 ) -> Option<Summary> {
+    if progress.is_unlisted {
+        return None;
+    }
     let no_answers = |reason: &str| {
         Some(Summary { state: ClusterState::NoAnswers, text: format!("no answers: {reason}") })
     };
@@ -293,6 +296,9 @@ fn why_not_in_service(consensus: &ConsensusStatus) -> Option<String> {
         return Some(format!("the member is not in service, and {damage}"));
     }
     let text = match consensus.phase {
+        _ if consensus.progress.as_ref().is_some_and(|it| it.is_unlisted) => {
+            "the cluster does not list this member: add it with `coracle member add`, or stop it"
+        }
         _ if is_in_state(ModuleState::Init) => {
             "the member is starting, or waiting for its services"
         }

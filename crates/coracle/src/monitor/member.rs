@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use cluster::control::Part;
 use cluster::counters::{Gauge, RECOVERY_TYPE, SESSION_TYPE};
 use cluster::retention::counters::SnapshotCounter;
 use cluster::{fingerprints, repair, statistics, transfer};
@@ -95,6 +96,13 @@ impl<'a> MemberCounters<'a> {
         let mut members: Vec<Peer> =
             self.own_records(progress::MEMBER_CONDITION_TYPE).map(peer).collect();
         members.sort_by_key(|peer| peer.member_id);
+        let unlisted = self.own_records(Part::TYPE).find(|it| it.value == Part::Unlisted as i64);
+        if let Some(own) = unlisted {
+            members.retain(|peer| peer.member_id != key_i32(own, 4));
+            // The members send no reports to a node that they do not list.
+            members.iter_mut().for_each(|peer| peer.condition = Condition::Unknown);
+        }
+        let sound_count = usize::try_from(value(progress::SOUND_MEMBERS_TYPE)?).ok();
         Some(Progress {
             version: label_value(record(progress::STALL_CAUSE_TYPE)?, "version=").map(Into::into),
             stall_code: code(progress::STALL_CAUSE_TYPE)?,
@@ -103,10 +111,11 @@ impl<'a> MemberCounters<'a> {
             service_wait_ms: millis(progress::SERVICE_WAIT_TYPE)?,
             service_behind_others_ms: millis(progress::SERVICE_BEHIND_OTHERS_TYPE)?,
             leader_member_id: Some(code(progress::LEADER_ID_TYPE)?).filter(|&id| id >= 0),
-            sound_member_count: usize::try_from(value(progress::SOUND_MEMBERS_TYPE)?).ok(),
+            sound_member_count: sound_count.filter(|_| unlisted.is_none()),
             give_way_count: value(progress::GIVE_WAY_COUNT_TYPE)?,
             give_way_code: code(progress::GIVE_WAY_CAUSE_TYPE)?,
             members,
+            is_unlisted: unlisted.is_some(),
         })
     }
 
@@ -114,7 +123,7 @@ impl<'a> MemberCounters<'a> {
     pub(super) fn status(
         &self,
         member_id: Option<i32>,
-        peers: &Peers,
+        peers: &mut Peers,
         now: Now,
     ) -> ConsensusStatus {
         let value = |gauge| self.value(gauge).unwrap_or(0);
@@ -127,6 +136,7 @@ impl<'a> MemberCounters<'a> {
         let log_end = recorded_position.unwrap_or(commit_position);
         let count = |type_id| self.value_of_type(type_id).unwrap_or(0);
         let progress = self.progress();
+        peers.retain(|id| progress.as_ref().is_none_or(|it| it.lists(id)));
         let sessions = self.counters.of_type(SESSION_TYPE);
         ConsensusStatus {
             role: role_name(role),
@@ -230,7 +240,7 @@ impl<'a> MemberCounters<'a> {
 #[must_use]
 pub fn consensus_status(driver: &DriverDirectory, now: Now) -> Option<ConsensusStatus> {
     let counters = Counters::read(driver, |type_id| type_id >= Gauge::ModuleState.type_id());
-    Some(MemberCounters::find(&counters, None)?.status(None, &Peers::default(), now))
+    Some(MemberCounters::find(&counters, None)?.status(None, &mut Peers::default(), now))
 }
 
 /// The rest of the word in a counter's label that begins with `prefix`.

@@ -15,7 +15,7 @@ use wire::counters::table::{self, CounterRow};
 use super::counters::Counters;
 use super::observer::Sample;
 use super::status::{
-    ArchiveStatus, BackupStatus, ConsensusStatus, MemberStatus, Progress, Stall, Status,
+    ArchiveStatus, BackupStatus, Condition, ConsensusStatus, MemberStatus, Progress, Stall, Status,
 };
 use super::streams::streams_of;
 use tables::Row;
@@ -243,7 +243,8 @@ fn add_progress(metrics: &mut Metrics, progress: &Progress, stalls: &[Stall], la
     metrics.add("member_commit_wait_seconds", help, labels, progress.commit_wait_ms as f64 / 1e3);
     let help = "Times that this member gave up its leadership because it was stalled.";
     metrics.add("member_give_ways_total", help, labels, progress.give_way_count);
-    metrics.add("cluster_members", "Members in the configuration.", labels, progress.members.len());
+    let help = "Present members, including one that joins or leaves.";
+    metrics.add("cluster_members", help, labels, progress.members.len());
     if let Some(count) = progress.sound_member_count {
         let help = "Members that lead or follow and are not stalled, as far as this member knows.";
         metrics.add("cluster_sound_members", help, labels, count);
@@ -272,12 +273,20 @@ fn add_consensus(metrics: &mut Metrics, consensus: &ConsensusStatus, labels: Lab
     for (name, help, value) in values {
         value.into_iter().for_each(|value| metrics.add(name, help, labels, value));
     }
+    let silence = "Time since the leader has received a message of the follower.";
     for follower in &consensus.followers {
         let labels = &[labels, &[("follower_id", &follower.member_id)]].concat();
         let help = "How far the follower's reported position is behind the leader's recorded log.";
         metrics.add("follower_lag_bytes", help, labels, follower.lag_bytes);
-        let help = "Time since the leader has received a message of the follower.";
-        metrics.add("follower_silence_seconds", help, labels, follower.silence_ms as f64 / 1e3);
+        metrics.add("follower_silence_seconds", silence, labels, follower.silence_ms as f64 / 1e3);
+    }
+    // Without a series, no alert would name a member that has been down all the time.
+    let members = consensus.progress.iter().flat_map(|it| &it.members);
+    for peer in members.filter(|it| consensus.is_leader && it.condition == Condition::Unheard) {
+        if consensus.followers.iter().all(|it| it.member_id != peer.member_id) {
+            let labels = &[labels, &[("follower_id", &peer.member_id)]].concat();
+            metrics.add("follower_silence_seconds", silence, labels, "+Inf");
+        }
     }
 }
 

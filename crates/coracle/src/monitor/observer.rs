@@ -311,7 +311,7 @@ impl Observer {
         }
         let consensus = module.map(|module| {
             self.peers.update(&self.place.aeron_directory, counters, module.client_id(), now);
-            let mut consensus = module.status(member_id, &self.peers, now);
+            let mut consensus = module.status(member_id, &mut self.peers, now);
             consensus.snapshot_position = directory.and_then(snapshot_position);
             self.history.observe(module.client_id(), &consensus, now.mono);
             consensus
@@ -348,7 +348,7 @@ pub fn is_member_ready(counters: &CountersReader, member_id: i32, now: Now) -> b
         member_id: Some(member_id),
         process_id: None,
         start_time_ms: None,
-        consensus: Some(module.status(Some(member_id), &Peers::default(), now)),
+        consensus: Some(module.status(Some(member_id), &mut Peers::default(), now)),
     };
     let feeds = super::feed::read(&counters, Some(member.cluster_id));
     let mut status = Status { member: Some(member), feeds, ..Status::default() };

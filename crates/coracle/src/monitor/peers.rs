@@ -73,6 +73,11 @@ impl Peers {
         self.read_positions = positions;
     }
 
+    /// Forgets the reports of the nodes that are no members.
+    pub(super) fn retain(&mut self, is_member: impl Fn(i32) -> bool) {
+        self.reports.retain(|&id, _| is_member(id));
+    }
+
     /// The id of the member that has sent a heartbeat as the leader of this leadership term.
     pub(super) fn leader(&self, leadership_term_id: i64) -> Option<i32> {
         let mut reports = self.reports.values().map(|(report, _)| report);
@@ -168,6 +173,10 @@ mod tests {
     use wire::cluster::peer::CommitPosition;
     use wire::message::Message as _;
 
+    use super::super::counters::test_record;
+    use super::super::member::MemberCounters;
+    use super::super::observer::Sample;
+    use super::super::status::{MemberStatus, Status};
     use super::*;
 
     const TERM_LENGTH: usize = 65_536;
@@ -209,6 +218,30 @@ mod tests {
             let newest = reported_position("peers-newest", &bytes, start as i64 + 128);
             assert_eq!(newest, Some(start as i64 + 64));
         }
+    }
+
+    #[test]
+    fn a_leader_has_metrics_for_exactly_its_present_followers() {
+        // Member 0 leads, member 1 was removed, and member 3 has never been heard.
+        let condition = |(id, code)| test_record(966, &[0, 0, 0, 0, id], "", code);
+        let mut records = vec![test_record(201, &[], "", 2), test_record(207, &[], "", 17)];
+        records.extend((960..980).filter(|it| *it != 966).map(|it| test_record(it, &[], "", 0)));
+        records.extend([(0, 0), (2, 0), (3, -1)].map(condition));
+        let (counters, mut peers) = (Counters(records), Peers::default());
+        for member_id in [1, 2] {
+            let (is_from_leader, leadership_term_id, log_position) = Default::default();
+            let report =
+                PositionReport { member_id, is_from_leader, leadership_term_id, log_position };
+            peers.reports.insert(member_id, (report, Nanos(0)));
+        }
+        let module = MemberCounters::find(&counters, None).unwrap();
+        let consensus = Some(module.status(Some(0), &mut peers, Now::default()));
+        let member = Some(MemberStatus { consensus, ..MemberStatus::default() });
+        let status = Status { member, ..Status::default() };
+        let text = super::super::metrics::render(&Sample { status, counters }, &[]);
+        let series = text.lines().filter(|it| it.starts_with("coracle_follower_silence"));
+        let ends: Vec<_> = series.filter_map(|it| Some(it.split_once("follower_id=")?.1)).collect();
+        assert_eq!(ends, [r#""2"} 0"#, r#""3"} +Inf"#]);
     }
 
     #[test]

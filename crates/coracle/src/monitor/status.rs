@@ -363,7 +363,7 @@ pub struct ConsensusStatus {
     pub join: Option<Join>,
     pub error_count: i64,
     pub services: Vec<ServiceStatus>,
-    /// On the leader, the other members from which it has received messages. Empty elsewhere.
+    /// On the leader, the present members from which it has received messages. Empty elsewhere.
     pub followers: Vec<Follower>,
     /// `None` for a member of Aeron, or of an earlier version of Coracle.
     pub progress: Option<Progress>,
@@ -393,8 +393,17 @@ pub struct Progress {
     pub give_way_count: i64,
     /// The code of the cause for which it did so last.
     pub give_way_code: i32,
-    /// All members, this one included, ordered by id.
+    /// All members, ordered by id. This one is included, unless `is_unlisted`.
     pub members: Vec<Peer>,
+    /// Whether this member was removed from the cluster, or is not added yet.
+    #[serde(default)]
+    pub is_unlisted: bool,
+}
+
+impl Progress {
+    pub(super) fn lists(&self, member_id: i32) -> bool {
+        self.members.iter().any(|it| it.member_id == member_id)
+    }
 }
 
 /// A member of the cluster, as this member sees it.

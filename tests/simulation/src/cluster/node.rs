@@ -256,9 +256,10 @@ pub(super) fn launch_backup(
     let mut config = config_for(plan, 0, vec![Plan::address(host.0).to_string()], false)?;
     config.driver.encryption = plan.encryption("backup", ports.seed);
     // The backup is configured with the first machines, and has to learn of those that replace
-    // them.
+    // them or are added.
     let endpoint = |it| format!("{}:{}", Plan::address(it), Port::Consensus.of(it));
-    let endpoints: Vec<_> = (0..plan.members).map(endpoint).collect();
+    let count = if plan.resizes { plan.listed_member_count() } else { plan.members };
+    let endpoints: Vec<_> = (0..count).map(endpoint).collect();
     let (endpoints, interval) = (endpoints.join(","), Nanos::from_secs(1));
     let service = Box::new(HashChainService::new(plan.members, Arc::clone(&oracle)));
     let mut services = vec![service as _];

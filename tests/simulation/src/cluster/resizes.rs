@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster::control::{Execution, Request};
+use cluster::control::{Execution, Part, Request};
 use consensus::{MemberChange, MemberId};
 use runtime::Nanos;
 use runtime::random::Rng;
@@ -132,6 +132,15 @@ impl SimulationRun {
             }
             leader.into_iter().for_each(|leader| self.request_change(leader, member, true));
             self.run(Nanos::from_millis(100))?;
+        }
+        for member in 0..count {
+            let listed = self.counters_of(member).and_then(|mut counters| {
+                Execution::begin(Request::Members, &mut counters).err()?.ok()
+            });
+            let table = listed.map(|it| it.text).unwrap_or_default();
+            if Part::read_table(&table).iter().filter(|it| it.1 != Part::Unknown).count() != count {
+                return Err(self.failure(format!("I-61: member {member} lists\n{table}")));
+            }
         }
         self.log("all members are voters");
         // Lasting faults may replace disks.

@@ -1,10 +1,12 @@
 //! The text of `coracle describe` for a backup or a standby.
 
+use coracle::cluster::cluster_backup::read_members;
 use coracle::monitor::{BackupStatus, Place, Status, UploadStatus};
 use coracle::runtime::utc::utc;
 
 use crate::Failure;
 use crate::inspect::log_end;
+use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output;
 
 pub(super) fn description(place: &Place, status: &Status) -> Result<String, Failure> {
@@ -25,6 +27,13 @@ pub(super) fn description(place: &Place, status: &Status) -> Result<String, Fail
                 Ok(None) => "log        empty\n".to_string(),
                 Err(error) => format!("log        the end is unknown: {error}\n"),
             };
+        }
+        for member in read_members(&ReadOnlyFiles, cluster)? {
+            text += &format!(
+                "member     {} at {}\n",
+                member.id.0,
+                output::printable(&member.consensus)
+            );
         }
         text += &super::identity(cluster);
         text += &super::recording_log(cluster)?;

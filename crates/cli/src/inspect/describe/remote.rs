@@ -1,6 +1,6 @@
 //! `coracle describe --key-file`: the state of all members, from any host.
 
-use coracle::connection::remote::RemoteCluster;
+use coracle::connection::remote::{Description, RemoteCluster};
 use coracle::monitor::Status;
 use coracle::os;
 use coracle::runtime::Nanos;
@@ -16,11 +16,11 @@ use crate::terminal::output::{self, printable};
 pub(super) fn run(arguments: &Arguments, mut cluster: RemoteCluster) -> Result<(), Failure> {
     let deadline = os::clock::now_mono() + Nanos::from_secs(arguments.wait.unwrap_or(0).into());
     let mut members = statuses(&mut cluster)?;
-    while problem(cluster.endpoints(), &members).is_some() && os::clock::now_mono() < deadline {
+    while problem(&members).is_some() && os::clock::now_mono() < deadline {
         cluster.wait(WAIT_INTERVAL)?;
         members = statuses(&mut cluster)?;
     }
-    let all = cluster.endpoints().iter().zip(&members);
+    let all = members.iter().map(|it| (&it.endpoint, &it.status));
     let text = if arguments.json {
         let all = all.map(|(at, it)| {
             json!({"endpoint": at, "status": it.as_ref().ok(), "error": it.as_ref().err()})
@@ -32,8 +32,9 @@ pub(super) fn run(arguments: &Arguments, mut cluster: RemoteCluster) -> Result<(
     let printed = output::print(format_args!("{text}"));
     let leads = |it: &Status| it.consensus().is_some_and(|it| it.is_leader);
     let is_in_service = |it: &Result<_, _>| it.as_ref().is_ok_and(|it| check_member(it).is_ok());
-    let has_leader = members.iter().flatten().any(leads) || members.iter().all(is_in_service);
-    match problem(cluster.endpoints(), &members) {
+    let has_leader = members.iter().flat_map(|it| &it.status).any(leads)
+        || members.iter().filter(|it| it.is_named).all(|it| is_in_service(&it.status));
+    match problem(&members) {
         Some(problem) if arguments.check || arguments.wait.is_some() || !has_leader => {
             Err(format!("not ready: {}", printable(&problem)).into())
         }
@@ -41,9 +42,10 @@ pub(super) fn run(arguments: &Arguments, mut cluster: RemoteCluster) -> Result<(
     }
 }
 
-/// Why each member that is not ready is not; `None` if all are.
-fn problem(endpoints: &[String], members: &[Result<Status, String>]) -> Option<String> {
-    let problems = endpoints.iter().zip(members).filter_map(|(at, status)| {
+/// Why each named member that is not ready is not; `None` if all are.
+fn problem(members: &[Description<Status>]) -> Option<String> {
+    let named = members.iter().filter(|it| it.is_named);
+    let problems = named.filter_map(|Description { endpoint: at, status, .. }| {
         let cause = status.as_ref().map_or_else(Some, |it| it.problem.as_ref())?;
         Some(format!("the member at {at}: {cause}"))
     });

@@ -12,10 +12,11 @@ use super::{Verdict, read_kernel_file};
 /// The endpoints of this member if `is_own` is true, otherwise those of all other members.
 fn endpoints(config: &Config, is_own: bool) -> Vec<String> {
     let member = &config.cluster.member;
-    let members = members::parse(&member.members).unwrap_or_default();
-    let selected = members.into_iter().filter(|it| (it.id.0 == member.member_id) == is_own);
+    let mut own = members::parse(&member.members).unwrap_or_default();
+    own.retain(|it| it.id.0 == member.member_id);
+    let selected = if is_own { own } else { super::other_members(config) };
     let endpoints = |it: ClusterMember| [it.archive, it.ingress, it.consensus, it.log, it.catchup];
-    selected.flat_map(endpoints).collect()
+    selected.into_iter().flat_map(endpoints).collect()
 }
 
 /// The hosts of these endpoints that have no address, separated by commas.

@@ -18,7 +18,7 @@ const TABLE_COUNT_MAX: usize = 5;
 /// The last two statuses of a place, from which rates are computed. A place is a directory, a
 /// configuration file or a monitor's address that the user has given.
 pub(super) struct Reading {
-    place: String,
+    pub(super) place: String,
     /// The latest status. If the place cannot be reached, the status contains only the problem, and
     /// the last known cluster id and member id.
     current: Status,

@@ -149,9 +149,12 @@ fn next_list(
     }
     let log_id = facts.identity.established().ok_or(ChangeError::NotActive)?.id;
     let position = core.status().log_position();
+    // A member that is still leaving, and has no vote any more, has to join again.
+    let joins = |id| change == MemberChange::Add(id) && !core.status().voters().contains(&id);
+    let since = |id| last.and_then(|last| last.row(id)).map_or(Position(0), |row| row.since);
     let row = |member: &ClusterMember| Row {
         member: member.clone(),
-        since: last.and_then(|last| last.row(member.id)).map_or(Position(0), |row| row.since),
+        since: if joins(member.id) { position } else { since(member.id) },
         is_wanted: wanted.contains(&member.id),
     };
     let mut rows: Vec<Row> = settings.members.iter().map(row).collect();

@@ -43,8 +43,8 @@ wire::counters! {
     /// An operator's request, while it is under way: 1 + 2 `n` adds member `n`, 2 + 2 `n` removes
     /// it. Then the result: -1 if the log has the change, or less for a `ChangeError`.
     CONTROL = 922, "Cluster member change control";
-    /// For each member, once the members have been changed: 1 for a voter, 2 while it joins, 3
-    /// while it leaves, and 4 if it is this member and the cluster does not list it.
+    /// For each member: 1 for a voter, 2 while it joins, 3 while it leaves, and 4 if it is this
+    /// member and the cluster does not list it.
     PART = 923, "Cluster member part";
 }
 
@@ -135,6 +135,7 @@ impl MemberLists {
             let is_outdated = lists.configured.len() == 1 && list.wanted().len() > 1;
             member.errors.report_all(is_outdated.then_some(Event::ConfiguredAlone));
         }
+        lists.show_parts(member);
         lists.inform_core(member, now);
         lists
     }
@@ -183,6 +184,7 @@ impl MemberLists {
         (self.is_writing, self.is_news, member.facts.is_writing_members) = (true, true, true);
         self.notices.send_soon();
         member.peers.allow_other_members();
+        self.show_parts(member);
         self.inform_core(member, now);
     }
 
@@ -197,17 +199,15 @@ impl MemberLists {
         let is_in_force = self.list.as_ref().is_some_and(|list| list.is_in_force);
         member.core.handle_extension(now, Extension::WantedMembers { members, is_in_force });
         (self.is_news, self.is_managed) = (false, true);
-        self.show_parts(member);
     }
 
     fn show_parts(&self, Member { counters, settings, .. }: &mut Member) {
-        let own = settings.own.id;
-        let ids = self.list.iter().flat_map(|list| &list.rows).map(|row| row.member.id);
-        let ids: Vec<_> = ids.chain(self.list.is_some().then_some(own)).collect();
-        counters.retain(PART, |id| ids.contains(&MemberId(id)));
-        for (id, list) in ids.into_iter().zip(self.list.iter().cycle()) {
-            let label = || format!(" memberId={}", id.0);
-            counters.set_detailed(PART, Some(id.0), label, Part::of(list, id) as i64);
+        let listed = self.list.as_ref().map(|list| list.members_for(&settings.own));
+        let members = listed.as_ref().unwrap_or(&self.configured);
+        counters.retain(PART, |id| members.iter().any(|it| it.id.0 == id));
+        for &ClusterMember { id, .. } in members {
+            let part = self.list.as_ref().map_or(Part::Voter, |list| Part::of(list, id));
+            counters.set_detailed(PART, Some(id.0), || format!(" memberId={}", id.0), part as i64);
         }
     }
 

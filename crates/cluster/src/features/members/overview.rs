@@ -1,10 +1,12 @@
 //! The table that `coracle member list` prints. It is also the form in which the command gets the
 //! members from another host.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use consensus::MemberId;
 use wire::cluster::progress::{LEADER_ID_TYPE, MEMBER_CONDITION_TYPE, MemberCondition};
+use wire::counters::CounterTypeId;
 
 use super::PART;
 use crate::features::operators::control::Counters;
@@ -14,6 +16,8 @@ use crate::files::member_list::MemberList;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Part {
+    /// Its counter has no value yet.
+    Unknown = 0,
     /// It counts for quorums.
     Voter = 1,
     /// It catches up, and may not count yet.
@@ -24,7 +28,8 @@ pub enum Part {
     Unlisted = 4,
 }
 
-const WORDS: [(Part, &str); 4] = [
+const WORDS: [(Part, &str); 5] = [
+    (Part::Unknown, "unknown"),
     (Part::Voter, "voter"),
     (Part::Joining, "joining"),
     (Part::Leaving, "leaving"),
@@ -32,6 +37,9 @@ const WORDS: [(Part, &str); 4] = [
 ];
 
 impl Part {
+    /// The type of the counters with the parts. The member id follows the cluster id in the key.
+    pub const TYPE: CounterTypeId = PART.type_id;
+
     pub(super) fn of(list: &MemberList, id: MemberId) -> Self {
         match list.row(id) {
             None => Self::Unlisted,
@@ -62,18 +70,19 @@ impl fmt::Display for Part {
 
 /// `None` if the member shows no members, as one of Aeron does.
 pub(crate) fn table(counters: &dyn Counters) -> Option<String> {
-    let (conditions, mut parts) =
-        (counters.values(MEMBER_CONDITION_TYPE), counters.values(PART.type_id));
-    if parts.is_empty() {
-        parts.extend(conditions.iter().map(|&(id, _)| (id, Part::Voter as i64)));
-    }
-    parts.sort_unstable();
+    let [conditions, parts] =
+        [MEMBER_CONDITION_TYPE, Part::TYPE].map(|it| BTreeMap::from_iter(counters.values(it)));
+    // An earlier Coracle shows no parts while it has the configured members.
+    let default = if parts.is_empty() { Part::Voter } else { Part::Unknown };
+    let is_unlisted = parts.values().any(|&code| code == Part::Unlisted as i64);
     let leader = counters.get(LEADER_ID_TYPE);
-    let line = |&(id, code): &(i32, i64)| {
-        let part = WORDS.into_iter().find(|it| it.0 as i64 == code).map_or(Part::Voter, |it| it.0);
-        let condition = conditions.iter().find(|it| it.0 == id);
-        let condition = match condition.map(|it| MemberCondition::from_code(it.1)) {
+    let line = |&id: &i32| {
+        let word = WORDS.into_iter().find(|it| parts.get(&id) == Some(&(it.0 as i64)));
+        let part = word.map_or(default, |it| it.0);
+        let condition = match conditions.get(&id).copied().map(MemberCondition::from_code) {
             _ if part == Part::Unlisted => "idle",
+            // The members send no reports to a node that they do not list.
+            _ if is_unlisted || part == Part::Unknown => "unknown",
             Some(MemberCondition::Sound) if leader == Some(id.into()) => "leads",
             Some(MemberCondition::Sound) => "sound",
             Some(MemberCondition::Stalled(_)) => "stalled",
@@ -85,6 +94,7 @@ pub(crate) fn table(counters: &dyn Counters) -> Option<String> {
         let endpoint = counters.endpoint_of(id).unwrap_or_default();
         format!("\n{id:<6}  {part:<8}  {condition:<10}  {endpoint}")
     };
-    let lines: String = parts.iter().map(line).collect();
+    let ids: BTreeSet<&i32> = parts.keys().chain(conditions.keys()).collect();
+    let lines: String = ids.into_iter().map(line).collect();
     (!lines.is_empty()).then(|| format!("member  part      condition   endpoint{lines}"))
 }

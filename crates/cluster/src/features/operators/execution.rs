@@ -5,7 +5,7 @@ use runtime::Now;
 use wire::cluster::operator::{Command, Outcome};
 use wire::counters::CounterTypeId;
 
-use super::control::{Counters, Execution, Failure, Request, Verdict};
+use super::control::{Counters, Execution, Failure, Part, Request, Verdict};
 use crate::counters::{self, Gauge};
 use crate::features::{Member, rules};
 
@@ -33,8 +33,8 @@ impl RemoteExecution {
                 }
                 None => Err(Failure::Unsupported("this member has no monitor")),
             },
+            (Command::FindLeader, _) => return Err(name_members(member)),
             _ if !member.core.status().is_leading() => Err(Failure::NotLeader),
-            (Command::FindLeader, _) => return Err((Outcome::Done, String::new())),
             (_, Some(request)) => match Execution::begin(request, &mut Own { member, now }) {
                 Ok(execution) => return Ok(Self::Request(execution)),
                 Err(verdict) => verdict,
@@ -56,6 +56,20 @@ impl RemoteExecution {
             }
         }
     }
+}
+
+/// Lets an operator with an outdated list find the present members. The text has three lines: why
+/// this member does not lead, its id unless it is unlisted, and `id=endpoint` for each member.
+fn name_members(Member { core, counters, settings, .. }: &Member) -> Answer {
+    let (outcome, reason) = match core.status().is_leading() {
+        true => (Outcome::Done, String::new()),
+        false => (Outcome::NotLeader, Failure::NotLeader.to_string()),
+    };
+    let is_unlisted = counters.values_of_type(Part::TYPE).any(|it| it.1 == Part::Unlisted as i64);
+    let own = if is_unlisted { String::new() } else { settings.own.id.0.to_string() };
+    let listed = settings.members.iter().filter(|it| !is_unlisted || it.id != settings.own.id);
+    let entries: Vec<_> = listed.map(|it| format!("{}={}", it.id.0, it.consensus)).collect();
+    (outcome, format!("{reason}\n{own}\n{}", entries.join(",")))
 }
 
 fn answer(member: &Member, verdict: Verdict) -> Answer {

@@ -1,9 +1,10 @@
 //! The counters from which health checks, metrics and events follow.
 
 use consensus::Health;
-use wire::cluster::progress as types;
+use wire::cluster::progress::{self as types, MemberCondition};
 
 use crate::member::Member;
+use crate::options::members::ClusterMember;
 
 wire::counters! {
     pub(super) const COUNTERS;
@@ -33,7 +34,8 @@ wire::counters! {
     BEHIND_OTHERS = types::SERVICE_BEHIND_OTHERS_TYPE.0, "Cluster service behind others in ns";
 }
 
-pub(super) fn publish(member: &mut Member, health: &Health) {
+/// `shown` has the members whose endpoints are in the labels.
+pub(super) fn publish(member: &mut Member, health: &Health, shown: &mut Vec<ClusterMember>) {
     let Member { core, counters, settings, .. } = member;
     counters.set(STALL_DURATION, health.stall_duration.0);
     counters.set(STALL_TIMEOUT, health.stall_timeout.0);
@@ -47,11 +49,18 @@ pub(super) fn publish(member: &mut Member, health: &Health) {
     // The cause comes last, so that a reader that sees it also sees its duration.
     let version = || concat!(" version=", env!("CARGO_PKG_VERSION")).into();
     counters.set_detailed(STALL_CAUSE, None, version, health.stall.code().into());
-    counters.retain(CONDITION, |id| settings.members.iter().any(|it| it.id.0 == id));
-    let peers = core.status().peers_progress().map(|peer| (peer.member, peer.condition));
-    for (id, condition) in peers.chain([(settings.own.id, health.condition)]) {
-        let Some(listed) = settings.members.iter().find(|it| it.id == id) else { continue };
-        let label = || format!(" memberId={} endpoint={}", id.0, listed.consensus);
+    if *shown != settings.members {
+        shown.retain(|it| settings.members.contains(it));
+        counters.retain(CONDITION, |id| shown.iter().any(|it| it.id.0 == id));
+        shown.clone_from(&settings.members);
+    }
+    for ClusterMember { id, consensus, .. } in &settings.members {
+        let condition = match core.status().peers_progress().find(|it| it.member == *id) {
+            Some(peer) => peer.condition,
+            None if *id == settings.own.id => health.condition,
+            None => MemberCondition::Unknown,
+        };
+        let label = || format!(" memberId={} endpoint={consensus}", id.0);
         counters.set_detailed(CONDITION, Some(id.0), label, condition.code());
     }
 }

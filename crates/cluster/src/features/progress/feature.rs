@@ -9,6 +9,7 @@ use super::counters::{self, COUNTERS};
 use super::driver::DriverFacts;
 use super::ingress_gaps::IngressGaps;
 use crate::features::{Feature, Member, Route, Rows};
+use crate::options::members::ClusterMember;
 
 /// Minimum interval of observations. It is much shorter than a stall, and keeps their cost low
 /// while the module is busy.
@@ -21,6 +22,7 @@ pub(crate) struct ProgressWatch {
     next_observation: Nanos,
     /// The stall and the number of times that this member gave way, as in the error log.
     logged: Option<(StallCause, u64)>,
+    shown_members: Vec<ClusterMember>,
 }
 
 /// The texts have no figures, because the error log stores equal texts only once.
@@ -62,7 +64,7 @@ impl Feature for ProgressWatch {
         } else if health.stall != stall && health.stall != StallCause::None {
             errors.report(Event::Stalled(health.stall));
         }
-        counters::publish(member, &health);
+        counters::publish(member, &health, &mut self.shown_members);
         Ok(Work::done(sent))
     }
 }

@@ -97,6 +97,12 @@ impl StateComparison {
         }
     }
 
+    /// Forgets the members that have left, because other machines may get their ids.
+    pub(crate) fn retain_members(&mut self, is_kept: impl Fn(i32) -> bool) {
+        self.histories.retain(|&(member, _), _| is_kept(member));
+        self.differing.retain(|&(member, _)| is_kept(member));
+    }
+
     /// Whether any service of this other member differed from ours in its last comparison.
     pub(crate) fn differs_from(&self, member_id: i32) -> bool {
         self.differing.iter().any(|&(member, _)| member == member_id)

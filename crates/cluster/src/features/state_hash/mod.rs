@@ -64,6 +64,7 @@ impl Feature for StateHashes {
 fn compare(comparison: &mut StateComparison, hash: &StateHash, member: &mut Member) {
     // Members that join or leave send their hashes too.
     comparison.quorum = member.settings.members.len() / 2 + 1;
+    comparison.retain_members(|id| member.settings.members.iter().any(|it| it.id.0 == id));
     comparison.add(hash, &mut member.errors);
     member.counters.set(MISMATCHES, comparison.mismatches);
     member.counters.set(COMPARISONS, comparison.comparisons);

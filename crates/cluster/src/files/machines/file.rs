@@ -5,8 +5,10 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use runtime::Ports;
+use runtime::files::Files;
 
 use super::Machines;
 use crate::files::slot_file::{Layout, SlotFile, SlotWriter};
@@ -23,11 +25,16 @@ impl MachinesFile {
     }
 
     /// Reads the newest valid slot, if there is one. Blocks.
+    pub(crate) fn read(files: &Arc<dyn Files>, directory: &Path) -> io::Result<Machines> {
+        let file = SlotFile::new(files, directory, FILE_NAME, Layout::ChecksumFirst);
+        Ok(file.read(|text| Machines::parse(std::str::from_utf8(text).ok()?))?.unwrap_or_default())
+    }
+
+    /// Like [`Self::read`], for the member that writes the file.
     pub(crate) fn open(ports: &Ports, directory: &Path) -> io::Result<(Self, Machines)> {
         let file = Self::slots(ports, directory);
         file.settle()?;
-        let machines = file.read(|text| Machines::parse(std::str::from_utf8(text).ok()?))?;
-        Ok((Self(SlotWriter::new(file, ports)), machines.unwrap_or_default()))
+        Ok((Self(SlotWriter::new(file, ports)), Self::read(&ports.files, directory)?))
     }
 
     /// Later calls of [`Self::poll`] make `machines` durable.

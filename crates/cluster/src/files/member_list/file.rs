@@ -5,13 +5,17 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
+use consensus::MemberId;
 use runtime::Ports;
+use runtime::files::Files;
 use wire::cluster::member_list::StoredMemberList;
 use wire::cluster::query::encode_into;
 use wire::message::Message as _;
 
 use super::MemberList;
+use crate::files::machines::MachinesFile;
 use crate::files::slot_file::{Layout, SlotFile, SlotWriter};
 use crate::options::members::{self, ClusterMember};
 
@@ -28,6 +32,41 @@ fn decode(bytes: &[u8]) -> Option<(MemberList, Vec<ClusterMember>)> {
     Some((list, members::parse(str::from_utf8(stored.configured).ok()?).ok()?))
 }
 
+fn slots(files: &Arc<dyn Files>, directory: &Path) -> SlotFile {
+    SlotFile::new(files, directory, FILE_NAME, Layout::ChecksumFirst)
+}
+
+fn read(file: &SlotFile, configured: &[ClusterMember]) -> io::Result<Option<MemberList>> {
+    Ok(file.read(decode)?.map(|(mut list, before)| {
+        list.take_edits(&before, configured);
+        list
+    }))
+}
+
+/// The members that the member `own` knows: the `configured` ones, after the additions, removals
+/// and replacements that its cluster directory records. Writes nothing, so the member may run.
+///
+/// # Errors
+/// An I/O error.
+pub fn present_members(
+    files: &Arc<dyn Files>,
+    directory: &Path,
+    own: MemberId,
+    configured: &[ClusterMember],
+) -> io::Result<Vec<ClusterMember>> {
+    let mut members = match read(&slots(files, directory), configured)? {
+        Some(mut list) => {
+            // A member takes its own endpoints from its configuration.
+            let others: Vec<_> = configured.iter().filter(|it| it.id != own).cloned().collect();
+            list.take_edits(&others, configured);
+            list.rows.into_iter().map(|row| row.member).collect()
+        }
+        None => configured.to_vec(),
+    };
+    drop(MachinesFile::read(files, directory)?.reconcile(own, &mut members));
+    Ok(members)
+}
+
 impl MemberListFile {
     /// Reads the list, with the endpoints that were edited in `configured` since. Blocks.
     pub(crate) fn open(
@@ -35,12 +74,9 @@ impl MemberListFile {
         directory: &Path,
         configured: &[ClusterMember],
     ) -> io::Result<(Self, Option<MemberList>)> {
-        let file = SlotFile::new(&ports.files, directory, FILE_NAME, Layout::ChecksumFirst);
+        let file = slots(&ports.files, directory);
         file.settle()?;
-        let list = file.read(decode)?.map(|(mut list, before)| {
-            list.take_edits(&before, configured);
-            list
-        });
+        let list = read(&file, configured)?;
         Ok((Self(SlotWriter::new(file, ports)), list))
     }
 

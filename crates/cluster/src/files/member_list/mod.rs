@@ -12,6 +12,7 @@ use wire::position::Position;
 
 use crate::options::members::ClusterMember;
 use crate::transport::peers::notice::parse_member;
+pub use file::present_members;
 pub(crate) use file::{FILE_NAME, MemberListFile};
 
 /// Leaves room for the former members, and for a configured list that is longer than a change may

@@ -196,7 +196,7 @@ fn a_client_gets_the_message_limit_and_an_error_for_a_longer_message() {
     let actions = drained(&mut sessions);
     assert!(
         matches!(&actions.last().unwrap().1, ClientAction::Event { code: EventCode::Ok, detail, .. }
-            if detail == "longest-message=8160")
+            if detail.starts_with("longest-message=8160,members="))
     );
     // More errors than the client's queue can hold do not disconnect the client.
     for _ in 0..1_000 {

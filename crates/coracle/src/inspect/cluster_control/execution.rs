@@ -123,7 +123,10 @@ impl Counters for DriverCounters<'_> {
     }
 
     fn values(&self, type_id: CounterTypeId) -> Vec<(i32, i64)> {
-        let all = self.counters.iter().filter(|it| it.0.type_id == type_id);
+        // A module that was killed leaves counters for members that may have been removed since.
+        let owner = self.newest(Gauge::ControlToggle.type_id()).map(|it| it.0.owner_id);
+        let all = self.counters.iter();
+        let all = all.filter(|it| it.0.type_id == type_id && Some(it.0.owner_id) == owner);
         let entries = all.filter_map(|(record, reader)| {
             Some((i32::from_le_bytes(*record.key.get(4..)?.first_chunk()?), reader.get()))
         });

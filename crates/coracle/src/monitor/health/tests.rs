@@ -54,6 +54,13 @@ fn causes() -> impl Iterator<Item = StallCause> {
 }
 
 #[test]
+fn a_node_that_is_no_member_says_so_and_does_not_judge_the_cluster() {
+    let status = judged(|it, progress| (it.phase, progress.is_unlisted) = (Phase::Voting, true));
+    assert!(status.problem.unwrap().starts_with("the cluster does not list this member"));
+    assert_eq!(status.summary, None);
+}
+
+#[test]
 fn a_stalled_member_is_not_ready_and_names_cause_and_advice() {
     for cause in causes() {
         let status = judged(|_, progress| stall(progress, 0, cause, 7_000));

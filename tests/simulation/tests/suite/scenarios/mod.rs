@@ -23,6 +23,7 @@ mod keys;
 mod lasting_faults;
 mod log;
 mod low_disk;
+mod members;
 mod message_lengths;
 mod older_copies;
 mod queries;
