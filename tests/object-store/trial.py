@@ -182,18 +182,17 @@ class Trial:
         with self.ledger.load():
             self.await_upload()
             first, deadline = self.logs()[-1]["ranges"][0]["start"], time.monotonic() + 300
+            restore = ["restore", ADDRESS, "spare", "--log", self.logs()[-1]["log_id"]]
             time.sleep(20)
             while self.processes.log("backup").count("deleted ") < 3:
                 assert time.monotonic() < deadline, "nothing is deleted"
                 # Nearly the oldest time that the retention has to keep.
-                self.backup("restore", ADDRESS, "spare", "--time", int(time.time() - 17) * 1000)
+                self.backup(*restore, "--time", int(time.time() - 17) * 1000)
                 shutil.rmtree(self.root / "spare")
                 count += 1
                 time.sleep(1)
         assert self.logs()[-1]["ranges"][0]["start"]["position"] > first["position"]
-        assert "no backup has" in self.backup(
-            "restore", ADDRESS, "spare", "--position", first["position"], code=1
-        )
+        assert "no backup has" in self.backup(*restore, "--position", first["position"], code=1)
         self.await_upload()
         errors = metric("upload_errors_total")
         print(f"{count} restores during the retention, which had {errors:.0f} errors")
@@ -216,7 +215,7 @@ class Trial:
         self.processes.run(self.coracle, "resume", leader)
         self.backup("--once", "--directory", "twice", *BACKUP)
         self.ledger.lose_all()
-        self.restore_all()
+        self.restore_all("--log", self.logs()[-1]["log_id"])
         self.ledger.expect(state)
 
     def restore_to_time(self, log_id: str, time_ms: int, state: State) -> None:

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use cluster::cluster_backup::{self, ClusterBackup, Report};
+use cluster::cluster_backup::{self, ClusterBackup, Keep, Report};
 use cluster::config::ConfigError;
 use cluster::directory::LOCK_FILE_NAME;
 use runtime::agent::Together;
@@ -65,7 +65,9 @@ pub fn launch(
 /// # Errors
 /// See [`ConfigError`].
 pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigError> {
-    let own = config.cluster.check()?.own;
+    let (own, snapshots) = (config.cluster.check()?.own, &config.cluster.snapshots);
+    // Setting `keep_snapshots` to 0 also sets the second count.
+    let keeps_all = snapshots.keep == 0 && snapshots.default_keep == 0;
     Ok(cluster_backup::Config {
         cluster_id: config.cluster.member.cluster_id,
         consensus_channel: format!("aeron:udp?endpoint={}", own.consensus),
@@ -73,7 +75,8 @@ pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigEr
         catchup_endpoint: own.log,
         archive_stream_id: config.archive.control.stream_id,
         directory: config.cluster.member.directory.clone(),
-        keep_snapshots: config.cluster.snapshots.keep,
+        keep_snapshots: snapshots.keep,
+        keep: keeps_all.then_some(Keep::All),
         ..cluster_backup::Config::default()
     })
 }
@@ -141,11 +144,20 @@ fn check_is_unused(directory: &Path, ports: &Ports) -> Result<(), cluster_backup
 /// Launches the driver, the archive and the agent that makes the copies.
 pub(crate) fn launch_parts(
     mut config: Config,
-    backup: cluster_backup::Config,
+    mut backup: cluster_backup::Config,
     report: Report,
     ports: &Ports,
     now: Now,
 ) -> Result<(Box<dyn Agent>, archive::Archive, ClusterBackup), BackupLaunchError> {
+    let storage = &config.archive.storage;
+    let levels = [storage.file_sync_level, storage.catalog_file_sync_level];
+    if levels.iter().any(|level| level.kind().is_none()) {
+        match backup.keep {
+            Some(Keep::For(_)) => return Err(cluster_backup::LaunchError::Unsynced.into()),
+            None if backup.keep_snapshots == 0 => backup.keep = Some(Keep::All),
+            _ => {}
+        }
+    }
     check_is_unused(&backup.directory, ports)?;
     config.choose_encryption(Some(&backup), ports)?;
     config.check_key(false, ports, now)?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -22,6 +23,8 @@ pub struct History {
     pub name: String,
     /// The history from which this one has branched.
     pub parent: Option<String>,
+    /// The period that its uploader keeps; `None` if that keeps all points.
+    pub keep: Option<Duration>,
     /// At least one, the newest last.
     backups: Vec<Backup>,
 }
@@ -47,39 +50,29 @@ impl History {
         let mut histories = Vec::new();
         for name in store.folders()?.into_iter().filter(|name| is_plain(name)) {
             let (backups, _) = Backup::list(store, &name)?;
-            let mut parent = None;
+            let (mut parent, mut keep) = (None, None);
             for backup in backups.iter().rev() {
                 match Manifest::read(store, &name, backup) {
-                    Ok(manifest) => parent = manifest.parent,
+                    Ok(manifest) => (parent, keep) = (manifest.parent, manifest.keep),
                     Err(Error::Damaged(_) | Error::Changed(_)) => continue,
                     Err(error) => return Err(error),
                 }
                 break;
             }
-            histories.extend((!backups.is_empty()).then_some(Self { name, parent, backups }));
+            histories.extend((!backups.is_empty()).then_some(Self { name, parent, keep, backups }));
         }
         histories.sort_by_cached_key(|it| (it.newest().written_ms, it.name.clone()));
         Ok(histories)
     }
 
-    /// The history with this name. Without a name, the only one from which no other has branched.
-    /// The last upload does not decide, because it may be that of a cluster which came back empty.
-    ///
-    /// # Errors
-    /// [`Error::NoBackup`] if there is no such history.
-    pub fn select<'a>(all: &'a [Self], name: Option<&str>) -> Result<&'a Self, Error> {
-        let is_wanted = |it: &&Self| match name {
-            Some(name) => it.name == name,
-            None => all.iter().all(|other| other.parent.as_ref() != Some(&it.name)),
-        };
-        let names = all.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
-        let text = match (&all.iter().filter(is_wanted).collect::<Vec<_>>()[..], name) {
-            ([history], _) => return Ok(history),
-            _ if all.is_empty() => "there is no complete backup".to_string(),
-            (_, Some(name)) => format!("there is no backup of log {name}, only of {names}"),
-            (_, None) => format!("there are backups of the logs {names}: choose one with --log"),
-        };
-        Err(Error::NoBackup(text))
+    /// The history with this name. Without a name, the only one. Neither the last upload nor a
+    /// branch decides: either may be that of a rehearsal, or of a cluster which came back empty.
+    #[must_use]
+    pub fn select<'a>(all: &'a [Self], name: Option<&str>) -> Option<&'a Self> {
+        match (all, name) {
+            ([only], None) => Some(only),
+            _ => all.iter().find(|it| Some(it.name.as_str()) == name),
+        }
     }
 
     /// The backup that reaches farthest.

@@ -37,7 +37,7 @@ pub use client::{Client, ClientOptions};
 pub use history::{History, Target};
 pub use image::{Image, Patch, SourceFile};
 pub use manifest::{Backup, Point};
-pub use retention::{Pruned, Retention};
+pub use retention::{Keep, Pruned, Retention};
 pub use store::{Entry, Store};
 pub use upload::Uploader;
 
@@ -51,7 +51,7 @@ pub enum Error {
     /// A request has failed.
     #[error("{0}")]
     Store(String),
-    /// An object is missing, or does not have the checksum in its name.
+    /// An object is missing or archived, or does not have the checksum in its name.
     #[error("{0}")]
     Damaged(String),
     /// No backup has the requested point, or the request could mean several histories.

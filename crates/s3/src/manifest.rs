@@ -1,11 +1,13 @@
 //! The names and the content of manifests. A manifest is what makes a backup complete.
 
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::Error;
 use crate::store::{Entry, Store, checksum, get_checked};
+use crate::{Error, Image};
 
 /// Version of the layout. Readers and retention refuse a manifest with another one.
 const FORMAT: u32 = 1;
@@ -132,6 +134,9 @@ pub(crate) struct File {
 pub(crate) struct Manifest {
     format: u32,
     pub(crate) parent: Option<String>,
+    /// The period that the uploader keeps; `None` if it keeps all points.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keep: Option<Duration>,
     pub(crate) description: Value,
     /// The files that change from one backup to the next.
     pub(crate) files: Vec<File>,
@@ -140,13 +145,14 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
-    pub(crate) const fn new(
-        parent: Option<String>,
-        description: Value,
+    pub(crate) fn new(
+        image: &Image,
+        keep: Option<Duration>,
         files: Vec<File>,
         index: Piece,
     ) -> Self {
-        Self { format: FORMAT, parent, description, files, index }
+        let (parent, description) = (image.parent.clone(), image.description.clone());
+        Self { format: FORMAT, parent, keep, description, files, index }
     }
 
     /// Returns [`Error::Changed`] if retention has removed the manifest since it was listed.

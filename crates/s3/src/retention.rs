@@ -10,12 +10,27 @@ use crate::Error;
 use crate::manifest::{self, Backup, Contents, object_path, writer_of};
 use crate::store::{Entry, Store, checksum, get_checked, in_parallel, probe};
 
+/// The retention gives up deleting after so many refusals in a row. A lock may cover very many
+/// objects, and ends first for the oldest.
+const REFUSALS_MAX: usize = 16;
+
+/// Which points stay restorable. Each manifest records the choice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// What the newest manifest of the history says, or this period in a history without any.
+    RecordedOr(Duration),
+    /// Every point.
+    All,
+    /// Those of this last period.
+    For(Duration),
+}
+
 /// What an [`Uploader`](crate::Uploader) deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Retention {
-    /// Each point of this period stays restorable. `None` keeps all points.
-    pub keep: Option<Duration>,
+    /// Which points stay restorable.
+    pub keep: Keep,
     /// How long an object stays after the last manifest that names it. A download has this long to
     /// finish. All uploaders of a history must have the same value.
     pub grace: Duration,
@@ -23,7 +38,7 @@ pub struct Retention {
 
 impl Default for Retention {
     fn default() -> Self {
-        Self { keep: None, grace: Duration::from_secs(3_600) }
+        Self { keep: Keep::All, grace: Duration::from_secs(3_600) }
     }
 }
 
@@ -45,6 +60,8 @@ pub struct Pruned {
     pub backup_count: usize,
     /// Deleted objects.
     pub object_count: usize,
+    /// Whether the store has refused a deletion. The next pass tries it again.
+    pub is_refused: bool,
 }
 
 /// For each manifest that was read, by its checksum: the [`digest`]s of its objects.
@@ -76,10 +93,10 @@ pub(crate) fn superseded(backups: &[Backup], written_by_ms: i64) -> Vec<bool> {
 }
 
 /// Whether each backup may be deleted. `backups` has the newest last.
-fn obsolete(backups: &[Backup], retention: Retention, now_ms: i64) -> Vec<bool> {
+fn obsolete(backups: &[Backup], keep: Option<Duration>, grace_ms: i64, now_ms: i64) -> Vec<bool> {
     // A listing that runs meanwhile must find the old manifest or the new one.
-    let mut flags = superseded(backups, now_ms - retention.grace_ms() / 12);
-    if let Some(keep) = retention.keep {
+    let mut flags = superseded(backups, now_ms - grace_ms / 12);
+    if let Some(keep) = keep {
         let is_old = |backup: &Backup| backup.written_ms < now_ms.saturating_sub(millis(keep));
         // The last old backup has the state at the beginning of the period, and so it stays.
         let last_old = backups.iter().rposition(is_old).unwrap_or(0);
@@ -112,17 +129,20 @@ impl Pass<'_> {
             )));
         }
         self.check_own(&objects, &backups)?;
-        let own_name = self.own.0.name();
-        let (mut doomed, mut kept) = (Vec::new(), Vec::new());
-        for (backup, is_obsolete) in backups.iter().zip(obsolete(&backups, self.retention, now_ms))
-        {
-            if is_obsolete && backup.name() != own_name { &mut doomed } else { &mut kept }
-                .push(backup);
-        }
-        in_parallel(&doomed, |backup| store.delete(&backup.path(history)))?;
+        let (own, keep) = (self.own.0.path(history), self.own.1.manifest.keep);
+        let flags = obsolete(&backups, keep, self.retention.grace_ms(), now_ms);
+        let doomed = backups.iter().zip(flags).filter(|(_, is_obsolete)| *is_obsolete);
+        let doomed: Vec<_> =
+            doomed.map(|(it, _)| it.path(history)).filter(|it| *it != own).collect();
+        // A manifest that the store refuses to delete keeps its objects.
+        let deleted = delete(store, &doomed)?;
+        let kept: Vec<_> =
+            backups.iter().filter(|it| !deleted.contains(&it.path(history))).collect();
+        let (backup_count, is_refused) = (deleted.len(), deleted.len() < doomed.len());
+        let mut pruned = Pruned { backup_count, object_count: 0, is_refused };
         self.read_references(&kept, references)?;
         let named: BTreeSet<u64> = references.values().flatten().copied().collect();
-        let object_count = self.collect(self.garbage(&objects, &named, now_ms), now_ms)?;
+        self.collect(self.garbage(&objects, &named, now_ms), now_ms, &mut pruned)?;
         let existing: BTreeSet<u64> = objects.iter().map(|it| digest(&it.name)).collect();
         let lacks_objects =
             |it: &Backup| references[&it.checksum].iter().any(|it| !existing.contains(it));
@@ -132,7 +152,7 @@ impl Pass<'_> {
                  bucket deletes objects",
                 backup.end.position
             ))),
-            None => Ok(Pruned { backup_count: doomed.len(), object_count }),
+            None => Ok(pruned),
         }
     }
 
@@ -188,10 +208,14 @@ impl Pass<'_> {
     }
 
     /// Deletes the garbage that has been in a list for the grace period, and writes a list of new
-    /// garbage. Returns the number of deleted objects.
-    fn collect(&self, mut garbage: BTreeSet<&str>, now_ms: i64) -> Result<usize, Error> {
+    /// garbage.
+    fn collect(
+        &self,
+        mut garbage: BTreeSet<&str>,
+        now_ms: i64,
+        pruned: &mut Pruned,
+    ) -> Result<(), Error> {
         let (store, folder) = (self.store, format!("{}/garbage", self.history));
-        let mut count = 0;
         for list in store.list(&folder)?.iter().filter(|it| manifest::is_hex(&it.name, 64)) {
             let path = format!("{folder}/{}", list.name);
             let read = get_checked(store, &path, &list.name);
@@ -202,15 +226,31 @@ impl Pass<'_> {
             };
             names.retain(|name| garbage.remove(name.as_str()));
             if list.written_ms < now_ms - self.retention.grace_ms() {
-                in_parallel(&names, |name| store.delete(&object_path(self.history, name)))?;
-                store.delete(&path)?;
-                count += names.len();
+                let paths: Vec<_> = names.iter().map(|it| object_path(self.history, it)).collect();
+                let count = delete(store, &paths)?.len();
+                pruned.object_count += count;
+                pruned.is_refused |= count < paths.len() || !store.delete(&path)?;
             }
         }
         if !garbage.is_empty() {
             let content = manifest::encode(&garbage);
             store.put(&format!("{folder}/{}", checksum(&content)), content)?;
         }
-        Ok(count)
+        Ok(())
     }
+}
+
+/// Returns the paths that the store has deleted.
+fn delete<'a>(store: &dyn Store, paths: &'a [String]) -> Result<BTreeSet<&'a String>, Error> {
+    let mut deleted = BTreeSet::new();
+    for chunk in paths.chunks(REFUSALS_MAX) {
+        let results = in_parallel(chunk, |path| store.delete(path))?;
+        if !results.contains(&true) {
+            break;
+        }
+        deleted.extend(
+            chunk.iter().zip(results).filter_map(|(path, is_gone)| is_gone.then_some(path)),
+        );
+    }
+    Ok(deleted)
 }

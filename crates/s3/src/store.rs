@@ -17,16 +17,18 @@ const REQUESTS_MAX: usize = 4;
 pub trait Store: Send + Sync {
     /// Creates or replaces an object, completely or not at all.
     fn put(&self, name: &str, content: Vec<u8>) -> Result<(), Error>;
-    /// Reads an object; `None` if it does not exist.
+    /// Reads an object; `None` if it does not exist. An archived one is [`Error::Damaged`].
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Error>;
+    /// Whether the store still lists the object, but has moved it to where it cannot be read.
+    fn is_archived(&self, name: &str) -> Result<bool, Error>;
     /// Describes an object; `None` if it does not exist.
     fn head(&self, name: &str) -> Result<Option<Entry>, Error>;
     /// All objects below a folder, in any order, with names relative to that folder.
     fn list(&self, folder: &str) -> Result<Vec<Entry>, Error>;
     /// The folders directly below the prefix, in any order.
     fn folders(&self) -> Result<Vec<String>, Error>;
-    /// Deletes an object, if it exists.
-    fn delete(&self, name: &str) -> Result<(), Error>;
+    /// Deletes an object, if it exists. Returns false if the store refuses that, as under a lock.
+    fn delete(&self, name: &str) -> Result<bool, Error>;
 }
 
 /// An object in a listing.

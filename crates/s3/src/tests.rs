@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
@@ -25,6 +25,10 @@ type Objects = BTreeMap<String, (Vec<u8>, i64)>;
 struct Memory {
     objects: Mutex<Objects>,
     now_ms: AtomicI64,
+    /// The objects that cannot be read until they are written again.
+    archived: Mutex<BTreeSet<String>>,
+    /// How long after its last write an object cannot be deleted.
+    lock_ms: AtomicI64,
 }
 
 /// One client's view of a [`Memory`].
@@ -80,12 +84,20 @@ impl Store for View {
     fn put(&self, name: &str, content: Vec<u8>) -> Result<(), Error> {
         let mut objects = self.objects("put", name)?;
         assert!(objects.get(name).is_none_or(|(old, _)| *old == content), "{name} is overwritten");
+        self.0.archived.lock().unwrap().remove(name);
         objects.insert(name.to_string(), (content, self.0.now_ms.load(SeqCst)));
         Ok(())
     }
 
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
+        if self.is_archived(name)? {
+            return Err(Error::Damaged(format!("{name} is archived")));
+        }
         Ok(self.objects("get", name)?.get(name).map(|(content, _)| content.clone()))
+    }
+
+    fn is_archived(&self, name: &str) -> Result<bool, Error> {
+        Ok(self.0.archived.lock().unwrap().contains(name))
     }
 
     fn head(&self, name: &str) -> Result<Option<Entry>, Error> {
@@ -113,9 +125,12 @@ impl Store for View {
         Ok(names)
     }
 
-    fn delete(&self, name: &str) -> Result<(), Error> {
-        self.objects("delete", name)?.remove(name);
-        Ok(())
+    fn delete(&self, name: &str) -> Result<bool, Error> {
+        let mut objects = self.objects("delete", name)?;
+        let free_ms = self.0.now_ms.load(SeqCst) - self.0.lock_ms.load(SeqCst);
+        let is_free = objects.get(name).is_none_or(|(_, written_ms)| *written_ms <= free_ms);
+        is_free.then(|| objects.remove(name));
+        Ok(is_free)
     }
 }
 
@@ -135,8 +150,11 @@ impl Local {
     }
 
     fn uploader(&self, view: View, keep_hours: Option<u64>) -> Uploader {
-        let (memory, keep) =
-            (Arc::clone(&view.0), keep_hours.map(|it| Duration::from_secs(it * 3_600)));
+        self.uploader_with(view, keep_hours.map_or(Keep::All, |it| Keep::For(hours(it))))
+    }
+
+    fn uploader_with(&self, view: View, keep: Keep) -> Uploader {
+        let memory = Arc::clone(&view.0);
         let retention = Retention { keep, ..Retention::default() };
         // The host's clock is ten years ahead of the store's.
         let clock = move || memory.now_ms.load(SeqCst) + 87_600 * HOUR_MS;
@@ -177,6 +195,10 @@ impl Local {
         }
         image
     }
+}
+
+const fn hours(count: u64) -> Duration {
+    Duration::from_secs(count * 3_600)
 }
 
 fn setup(keep_hours: Option<u64>) -> (Arc<Memory>, Local, Uploader) {
@@ -408,18 +430,70 @@ fn retention_never_touches_another_history_or_foreign_objects() {
 }
 
 #[test]
-fn a_restore_takes_a_fork_but_does_not_guess_between_unrelated_histories() {
+fn a_restore_does_not_guess_between_a_history_and_its_branch() {
     let (memory, mut local, mut uploader) = setup(None);
-    let selected =
-        || History::select(&History::list(&memory.plain())?, None).map(|it| it.name.clone());
-    assert!(matches!(selected(), Err(Error::NoBackup(_))));
+    let selected = |name| {
+        History::select(&History::list(&memory.plain()).unwrap(), name).map(|it| it.name.clone())
+    };
+    assert_eq!(selected(None), None);
     uploader.upload(&local.grow(10)).unwrap();
+    assert_eq!([selected(None), selected(Some("b"))], [Some("a".into()), None]);
     uploader
         .upload(&Image { history: "b".into(), parent: Some("a".into()), ..local.grow(1) })
         .unwrap();
-    assert_eq!(selected().unwrap(), "b");
-    uploader.upload(&Image { history: "c".into(), ..local.grow(1) }).unwrap();
-    assert!(selected().unwrap_err().to_string().contains("a, b, c: choose one"));
+    assert_eq!([selected(None), selected(Some("b"))], [None, Some("b".into())]);
+}
+
+#[test]
+fn only_a_new_history_gets_the_default_period_and_each_keeps_its_last_choice() {
+    let default = Keep::RecordedOr(hours(2));
+    for (first, kept) in [(default, Some(2)), (Keep::All, None), (Keep::For(hours(3)), Some(3))] {
+        let (memory, mut local, _) = setup(None);
+        for (keep, count) in [(first, 1), (default, 7)] {
+            let mut uploader = local.uploader_with(memory.plain(), keep);
+            run_hours(&memory, &mut local, &mut uploader, count);
+        }
+        let history = memory.history("a");
+        assert_eq!(history.keep, kept.map(hours));
+        assert_eq!(history.find(Target::Position(1)).is_some(), kept.is_none());
+        memory.restore("a", Target::Position(local.end - 1_200)).unwrap();
+    }
+}
+
+#[test]
+fn what_the_store_refuses_to_delete_stays_whole_and_goes_once_its_lock_has_ended() {
+    let (memory, mut local, mut uploader) = setup(Some(1));
+    memory.lock_ms.store(5 * HOUR_MS, SeqCst);
+    run_hours(&memory, &mut local, &mut uploader, 4);
+    assert!(uploader.prune().unwrap().is_refused);
+    for position in (50..local.end).step_by(100) {
+        memory.restore("a", Target::Position(position)).unwrap();
+    }
+    let early = memory.names("/objects/").len();
+    run_hours(&memory, &mut local, &mut uploader, 20);
+    assert_eq!(memory.history("a").check(&memory.plain(), None).unwrap(), [""; 0]);
+    assert!(memory.names("/manifests/").len() < 40 && memory.names("/objects/").len() < 2 * early);
+}
+
+#[test]
+fn archived_objects_are_sent_again_by_a_running_and_by_a_new_uploader() {
+    for (folder, is_running) in [("/objects/", true), ("/objects/", false), ("/", false)] {
+        let (memory, mut local, mut uploader) = setup(None);
+        uploader.upload(&local.grow(10)).unwrap();
+        let image = local.grow(10);
+        uploader.upload(&image).unwrap();
+        memory.archived.lock().unwrap().extend(memory.names(folder));
+        assert!(memory.restore("a", Target::End).is_err());
+        if is_running {
+            assert!(uploader.prune().unwrap_err().to_string().contains("has archived"));
+        } else {
+            // Another writer gives its objects other names.
+            fs::remove_file(local.file("writer")).unwrap();
+            uploader = local.uploader(memory.plain(), None);
+        }
+        uploader.upload(&image).unwrap();
+        assert_eq!(memory.restore("a", Target::End).unwrap(), local.log());
+    }
 }
 
 #[test]
@@ -442,7 +516,8 @@ fn objects_that_a_rule_of_the_bucket_has_deleted_are_reported_and_sent_again() {
     let (memory, mut local, mut uploader) = setup(None);
     let image = local.grow(10);
     uploader.upload(&image).unwrap();
-    for name in [memory.names("/objects/"), memory.names("/manifests/")].concat() {
+    // A backup that lacks its list of files gets a new manifest.
+    for name in [memory.names("/manifests/"), memory.names("/objects/")].concat() {
         memory.plain().delete(&name).unwrap();
         assert!(uploader.prune().unwrap_err().to_string().contains("has lost 1 objects"));
         uploader.upload(&image).unwrap();

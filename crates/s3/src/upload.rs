@@ -14,15 +14,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 use crate::address::is_plain;
 use crate::manifest::{self, Backup, Contents, File, Manifest, Piece, object_path, writer_of};
-use crate::retention::{Pass, Pruned, References, Retention};
+use crate::retention::{Keep, Pass, Pruned, References, Retention};
 use crate::store::{Entry, Store, checksum, get_checked, in_parallel, probe};
 use crate::{Error, Image, io_error};
+
+/// Each retention asks for so many objects of the newest backup whether they are archived, and the
+/// next one for the following. Their names are checksums, so these are a random sample.
+const SAMPLE_COUNT: usize = 1_000;
 
 /// Returns milliseconds since 1970. Only differences are used.
 pub(crate) type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
@@ -46,6 +50,14 @@ struct Context {
 struct Session {
     history: String,
     previous: Option<(Backup, Contents)>,
+    /// That of the next backup. Unreadable ones count too, so that it comes after them.
+    sequence: i64,
+    /// `None` keeps all points.
+    keep: Option<Duration>,
+    /// Objects that were found archived at the start, until the caller takes this number.
+    archived_count: usize,
+    /// How many objects the samples have had so far.
+    sampled_count: usize,
     /// Whether this process has read all files of `previous`.
     is_own: bool,
     writer: Mutex<Writer>,
@@ -104,6 +116,12 @@ impl Uploader {
         Ok(session.previous.as_ref().map(|(backup, _)| backup.end.position))
     }
 
+    /// How many objects of the previous backup were found archived since the last call. An upload
+    /// sends those again that it needs. Earlier backups may still name the archived ones.
+    pub fn take_archived_count(&mut self) -> usize {
+        self.session.as_mut().map_or(0, |it| std::mem::take(&mut it.archived_count))
+    }
+
     /// Makes `image` a backup. Returns false if the previous backup is the same, and still exists.
     ///
     /// # Errors
@@ -122,10 +140,18 @@ impl Uploader {
     /// kept backups exist. Does nothing unless this uploader has completed an upload.
     ///
     /// # Errors
-    /// See [`Error`]. The next upload sends missing objects of the newest backup again.
+    /// See [`Error`]. The next upload sends missing and archived objects of the newest backup
+    /// again.
     pub fn prune(&mut self) -> Result<Pruned, Error> {
-        let Some(Session { history, previous: Some(own), is_own: true, writer, references }) =
-            &mut self.session
+        let Some(Session {
+            history,
+            previous: Some(own),
+            is_own: true,
+            writer,
+            references,
+            sampled_count,
+            ..
+        }) = &mut self.session
         else {
             return Ok(Pruned::default());
         };
@@ -133,7 +159,17 @@ impl Uploader {
         // The pass may delete the objects of an upload that has failed since.
         writer.known = by_checksum(own.1.pieces());
         let (store, retention) = (&*self.context.store, self.context.retention);
-        let result = Pass { store, history, retention, own, writer: &writer.id }.run(references);
+        let count = writer.known.len();
+        let sample = writer.known.values().cycle().skip(*sampled_count % count.max(1));
+        let result = archived(store, history, sample.take(count.min(SAMPLE_COUNT)));
+        *sampled_count += SAMPLE_COUNT;
+        let result = result.and_then(|archived| match archived.first() {
+            None => Pass { store, history, retention, own, writer: &writer.id }.run(references),
+            Some(piece) => Err(Error::Changed(format!(
+                "the store has archived {} of the newest backup, which is sent again",
+                object_path(history, &piece.object)
+            ))),
+        });
         drop(writer);
         if matches!(result, Err(Error::Changed(_))) {
             self.session = None;
@@ -144,6 +180,18 @@ impl Uploader {
 
 fn by_checksum<'a>(pieces: impl Iterator<Item = &'a Piece>) -> BTreeMap<String, Piece> {
     pieces.map(|piece| (piece.checksum().to_string(), piece.clone())).collect()
+}
+
+/// A listing does not show all objects that cannot be read, so this asks for each.
+fn archived<'a>(
+    store: &dyn Store,
+    history: &str,
+    pieces: impl Iterator<Item = &'a Piece>,
+) -> Result<Vec<Piece>, Error> {
+    let check = |piece: &&Piece| {
+        Ok(store.is_archived(&object_path(history, &piece.object))?.then(|| (*piece).clone()))
+    };
+    Ok(in_parallel(&pieces.collect::<Vec<_>>(), check)?.into_iter().flatten().collect())
 }
 
 impl Context {
@@ -164,15 +212,23 @@ impl Context {
         }
         let (store, began_ms) = (&*self.store, (self.clock)());
         let store_ms = probe(store, history)?;
-        let mut previous = None;
-        for backup in Backup::list(store, history)?.0.into_iter().rev() {
-            match Contents::read(store, history, &backup) {
-                Ok(contents) => previous = Some((backup, contents)),
+        let ((backups, has_others), mut previous) = (Backup::list(store, history)?, None);
+        for backup in backups.iter().rev() {
+            match Contents::read(store, history, backup) {
+                Ok(contents) => previous = Some((backup.clone(), contents)),
                 Err(Error::Damaged(_)) => continue,
                 Err(error) => return Err(error),
             }
             break;
         }
+        // An older manifest may have a choice that the user has changed since.
+        let newest = previous.as_ref().filter(|(backup, _)| Some(backup) == backups.last());
+        let keep = match self.retention.keep {
+            Keep::All => None,
+            Keep::For(period) => Some(period),
+            Keep::RecordedOr(period) if backups.is_empty() && !has_others => Some(period),
+            Keep::RecordedOr(_) => newest.and_then(|(_, contents)| contents.manifest.keep),
+        };
         let objects = store.list(&format!("{history}/objects"))?;
         let piece_of = |it: &Entry| Piece { object: it.name.clone(), length: it.length_bytes };
         let old_id = fs::read_to_string(&self.writer_file).unwrap_or_default();
@@ -196,8 +252,19 @@ impl Context {
         writer.known.extend(by_checksum(present.into_iter()));
         // An object with a wrong length is written again.
         writer.known.retain(|_, piece| absent.iter().all(|it| it.object != piece.object));
-        let (history, writer) = (history.to_string(), Mutex::new(writer));
-        Ok(Session { history, previous, is_own: false, writer, references: References::new() })
+        let archived = archived(store, history, writer.known.values())?;
+        archived.iter().for_each(|piece| drop(writer.known.remove(piece.checksum())));
+        Ok(Session {
+            history: history.to_string(),
+            previous,
+            sequence: backups.last().map_or(0, |it| it.sequence.saturating_add(1)),
+            keep,
+            archived_count: archived.len(),
+            sampled_count: 0,
+            is_own: false,
+            writer: Mutex::new(writer),
+            references: References::new(),
+        })
     }
 
     fn new_writer(&self) -> Result<Writer, Error> {
@@ -236,7 +303,7 @@ impl Session {
         let [indexed, files]: [Vec<File>; 2] =
             [indexed, files].map(|list| list.into_iter().map(|(file, _)| file).collect());
         let index = self.store_piece(context, manifest::encode(&indexed))?;
-        let manifest = Manifest::new(image.parent.clone(), image.description.clone(), files, index);
+        let manifest = Manifest::new(image, self.keep, files, index);
         let contents = Contents { manifest, indexed };
         if let Some((backup, _)) = &self.previous {
             let path = backup.path(&self.history);
@@ -250,6 +317,7 @@ impl Session {
         let known = by_checksum(contents.pieces());
         if is_new {
             self.previous = Some((self.commit(context, image, &contents)?, contents));
+            self.sequence = self.sequence.saturating_add(1);
         }
         (self.is_own, lock(&self.writer).known) = (true, known);
         Ok(is_new)
@@ -317,7 +385,7 @@ impl Session {
             start: image.start,
             end: image.end,
             written_ms: 0,
-            sequence: self.previous.as_ref().map_or(0, |(it, _)| it.sequence.saturating_add(1)),
+            sequence: self.sequence,
             writer: writer.id.clone(),
             checksum: checksum(&content),
         };

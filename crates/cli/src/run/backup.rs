@@ -1,6 +1,7 @@
 //! `coracle backup`: keeps a copy of the log, the snapshots and the feed of a cluster, until it is
 //! asked to end or, with `--once`, until the copy is complete.
 
+mod earlier;
 mod repair;
 mod restore;
 #[cfg(feature = "s3")]
@@ -16,7 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use coracle::backup::Directories;
-use coracle::cluster::{cluster_backup, recording_log};
+use coracle::cluster::cluster_backup::{self, Keep, OVERTAKEN};
+use coracle::cluster::recording_log;
 use coracle::monitor::{EventFormat, ListenAddress, Monitor, MonitorOptions, Observer, Place};
 use coracle::node::{self, Config};
 use coracle::runtime::config::Setting as _;
@@ -53,8 +55,12 @@ pub(crate) struct Arguments {
     /// How often to look for a new snapshot [default: 60s]. The log is copied continuously.
     #[arg(long, value_parser = Nanos::parse)]
     interval: Option<Nanos>,
-    /// How many snapshots to keep [default: all]. The backup deletes older snapshots, and the log
-    /// before the oldest kept snapshot.
+    /// Keep each point of this period restorable, such as 30d, or all. With --to, this is the
+    /// period of the store [default: the last choice, or 7d for a new backup].
+    #[arg(long, value_name = "DURATION", value_parser = Keep::parse)]
+    keep: Option<Keep>,
+    /// How many snapshots the directory keeps, in place of a period. The backup deletes older
+    /// snapshots, and the log before the oldest kept snapshot.
     #[arg(long, value_name = "COUNT")]
     keep_snapshots: Option<u32>,
     /// Directory of the backup's media driver [default: in shared memory, if that has room].
@@ -174,6 +180,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut sources = arguments.properties.sources();
     let keep = arguments.keep_snapshots;
     sources.properties.extend(keep.map(|count| format!("coracle.cluster.keep.snapshots={count}")));
+    let keep = arguments.keep.filter(|_| arguments.upload.to.is_none());
+    sources.properties.extend(keep.map(|it| format!("coracle.cluster.backup.keep={}", it.show())));
     let mut read = BackupConfiguration::read(&flags(arguments), &sources)?;
     properties::report(&arguments.properties, &read.text(), read.given())?;
     if arguments.properties.print_configuration {
@@ -185,21 +193,34 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let copy = Directories::new(backup.directory.clone(), config.archive.storage.directory.clone());
     // A continuous backup repeats a failed upload after its interval.
     let patience = Duration::from_secs(if arguments.once { arguments.timeout.into() } else { 0 });
-    let connect = |address| s3::Uploads::new(address, &arguments.upload, &copy, patience);
-    let uploads = arguments.upload.to.as_deref().map(connect).transpose()?;
+    let connect = |to| s3::Uploads::new(to, &arguments.upload, arguments.keep, &copy, patience);
+    let connect = || arguments.upload.to.as_deref().map(connect).transpose();
+    // Wrong credentials are refused before anything is written.
+    let uploads = connect()?;
     let stop = os::signal::termination()?;
     let _event_log = os::event_log::start(&config.events)?;
     let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
     os::permissions::follow_umask(&config.driver.directory.path, follows_umask);
     let _monitor = arguments.monitor.as_ref().map(|it| start_monitor(it, &config)).transpose()?;
-    let run = |damage: &[_], uploads| {
-        run_agent(arguments, (config.clone(), backup.clone()), (damage, uploads), &stop)
+    earlier::finish_move(&copy)?;
+    let run = |damage: &[_], mut uploads: Option<s3::Uploads>| loop {
+        let (options, has_uploads) = ((config.clone(), backup.clone()), uploads.is_some());
+        match run_agent(arguments, options, (damage, uploads), &stop) {
+            // A repair names recordings of the present copy.
+            Err(cause) if damage.is_empty() && cause.to_string().contains(OVERTAKEN) => {
+                earlier::move_aside(&copy)?;
+                uploads = if has_uploads { connect()? } else { None };
+            }
+            result => return result,
+        }
     };
     if arguments.once {
         run(&[], None)?;
         verify::after_single_copy(&copy, |damage| run(damage, None))?;
+        earlier::expire(&copy)?;
         return uploads.map_or(Ok(()), |uploads| uploads.once(&stop));
     }
+    earlier::expire_in_background(copy.clone())?;
     run(&[], uploads)?;
     output::report(format_args!("backup closed"));
     Ok(())

@@ -263,7 +263,7 @@ fn members_and_their_backup_start_from_property_files_alone() {
     let backup = start("copy", &["backup"], own);
     let copied = base.join("copy/aeron.cluster.dir/recording.log");
     wait_until("the backup has a copy", || copied.metadata().is_ok_and(|file| file.len() > 0));
-    assert_eq!(backup.stop(), [""; 0]);
+    assert_eq!(backup.stop(), ["the copy keeps each point of the last 7d"]);
     assert_eq!(members.map(Program::stop), [[""; 0]; 3]);
     std::fs::remove_dir_all(&base).unwrap();
 }

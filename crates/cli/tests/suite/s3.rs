@@ -42,7 +42,7 @@ fn an_invalid_address_is_refused() {
 
 #[test]
 fn flags_that_would_have_no_effect_and_unclear_durations_are_refused() {
-    assert!(refusal(&format!("{BACKUP} --keep 1d")).contains("--to"));
+    assert!(refusal(&format!("{BACKUP} --grace 1d")).contains("--to"));
     assert!(refusal(&format!("{BACKUP} --s3-region x")).contains("need --to"));
     assert!(refusal("backup verify copy --log 1").contains("need an address"));
     assert!(refusal("backup repair s3://bucket member").contains("needs a directory"));

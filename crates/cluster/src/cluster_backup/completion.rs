@@ -3,10 +3,13 @@
 //! A copy is complete if a round has recorded all that the source had, and the copy is *whole*: no
 //! recording that `recording.log` names has a hole, and the files of its newest snapshot are there.
 
+use std::io;
+
 use runtime::Now;
 use wire::counters::table::backup as rows;
 use wire::position::{Position, StreamId};
 
+use super::Keep;
 use super::damage::RepairResult;
 use super::files::FileState;
 use super::log_copy::CopiedLog;
@@ -103,22 +106,28 @@ impl Running {
         Ok(())
     }
 
-    /// Whether this copy gives up old log: that of a standby, or of a backup with a limit.
+    /// Whether a new copy may replace the whole log: that of a standby, or of a backup that keeps
+    /// only a number of snapshots.
     pub(super) const fn deletes_log(&self) -> bool {
-        self.feed.is_some() || self.config.keep_snapshots > 0
+        self.feed.is_some() || self.config.keep.is_none()
     }
 
     /// Called in each pass of the phase `Follow`. `end` is the end of the copied log.
-    pub(super) fn complete(&mut self, end: Position) -> Result<(), BackupError> {
+    pub(super) fn complete(&mut self, end: Position, now: Now) -> Result<(), BackupError> {
         // Older snapshots and the log after them may be all that still leads to some events.
         let may_prune = self.damaged_count() == 0
             && matches!(self.files.state(), FileState::Whole | FileState::Unsupported);
         // The snapshot that services load must stay, even if a newer one has been copied.
         let is_loading = self.feed.as_ref().is_some_and(ServiceFeed::is_loading);
-        if may_prune && !is_loading && self.completion.is_pruning_due && self.is_base_read_back() {
-            self.completion.is_pruning_due = false;
-            self.completion.scope = Some(self.invalidate_old_snapshots()?);
-            self.recording_log_sync.on_change();
+        if may_prune && !is_loading && self.completion.is_pruning_due {
+            let entries = self.recording_log.snapshots();
+            let base = pruning::oldest_kept(&entries, &self.config, now.epoch_millis());
+            // The oldest snapshot that stays replaces all that is deleted, so it is read first.
+            if base == Position(0) || self.damage.is_read_back(&entries, base) {
+                self.completion.is_pruning_due = false;
+                self.completion.scope = Some(self.invalidate_snapshots_before(base)?);
+                self.recording_log_sync.on_change();
+            }
         }
         if !self.recording_log_sync.is_durable() {
             return Ok(());
@@ -134,29 +143,19 @@ impl Running {
         Ok(())
     }
 
-    /// Whether the oldest snapshot that is to stay was read. It replaces all that is deleted.
-    fn is_base_read_back(&mut self) -> bool {
-        let entries = self.recording_log.snapshots();
-        let base = match usize::try_from(self.config.keep_snapshots).unwrap_or(0) {
-            0 => Position(0),
-            keep => pruning::oldest_kept(&entries, keep),
-        };
-        base == Position(0) || self.damage.is_read_back(&entries, base)
-    }
-
     /// Marks the snapshots that the backup need not keep as invalid. Returns what may be deleted
     /// once that is durable.
-    fn invalidate_old_snapshots(&mut self) -> Result<Scope, BackupError> {
-        let keep = usize::try_from(self.config.keep_snapshots).unwrap_or(0);
-        let mut oldest_snapshot = Position(0);
-        if keep > 0 {
-            oldest_snapshot = pruning::invalidate_old_snapshots(&mut self.recording_log, keep)?;
+    fn invalidate_snapshots_before(&mut self, oldest_snapshot: Position) -> io::Result<Scope> {
+        let entries = self.recording_log.snapshots();
+        for entry in entries.iter().filter(|entry| entry.position < oldest_snapshot) {
+            self.recording_log.invalidate(entry.recording_id)?;
         }
+        let has_limit = self.config.keep != Some(Keep::All);
         let needed = self.feed.as_ref().and_then(ServiceFeed::position);
         Ok(Scope {
             log_stream: StreamId(self.config.log_stream_id),
             deletes_logs: self.deletes_log(),
-            deletes_snapshots: keep > 0 || self.completion.has_replaced_log,
+            deletes_snapshots: has_limit || self.completion.has_replaced_log,
             damaged: self.damage.recordings().collect(),
             oldest_snapshot,
             log_start: oldest_snapshot.min(needed.unwrap_or(oldest_snapshot)),

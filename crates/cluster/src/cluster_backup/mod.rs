@@ -25,6 +25,7 @@ mod file_lists;
 mod file_requests;
 mod files;
 mod gauges;
+mod keep;
 mod log_copy;
 mod member_list;
 mod ownership;
@@ -46,6 +47,7 @@ use std::path::{Path, PathBuf};
 use archive_client::{ArchiveClient, NoCredentials};
 use client::{Client, FragmentAssembler, Pending, Subscription};
 use consensus::{RecordingId, newest_snapshot};
+use runtime::config::Setting as _;
 use runtime::event_log::EventLog;
 use runtime::files::Files;
 use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
@@ -59,6 +61,7 @@ use crate::log::archive::environment::{Cleanup, POLL_INTERVAL};
 use crate::transport::authentication::Authenticator;
 use crate::transport::room::Room;
 pub use gauges::{COMPLETE_TIME_TYPE, ERRORS_TYPE, SOURCE_MEMBER_TYPE, SOURCE_POSITION_TYPE};
+pub use keep::{KEEP_FILE_NAME, Keep};
 use member_list::MemberList;
 pub(crate) use member_list::remove_member_list;
 pub use member_list::{MEMBERS_FILE_NAME, STOP_FILE_NAME, read_members};
@@ -69,6 +72,11 @@ use service_feed::{FeedOptions, ServiceFeed};
 
 /// This file is in a cluster directory while `coracle backup restore` fills the directory.
 pub const RESTORING_FILE_NAME: &str = "restore.incomplete";
+
+/// The cause with which a backup ends if it keeps a period, and cannot continue its log. A new copy
+/// in the same directory would delete the points of that period.
+pub const OVERTAKEN: &str = "all members have deleted the log that follows this copy: keep it, and \
+                             begin another one in an empty directory";
 
 /// Checks that no interrupted restore has left a part of a copy in this cluster directory.
 ///
@@ -113,13 +121,20 @@ runtime::config! {
         progress_timeout: Nanos = Nanos::from_secs(10), "aeron.cluster.backup.progress.timeout";
         /// Longest pause after errors. The first pause is 50 ms, and each further error doubles it.
         cool_down: Nanos = Nanos::from_secs(30), "aeron.cluster.backup.cool.down.interval";
-        /// How many snapshots to keep. Older ones, and the log before them, are deleted. 0 keeps
-        /// everything.
+        /// How many snapshots to keep, in place of a period. Older ones, and the log before them,
+        /// are deleted.
         keep_snapshots: u32 = 0, "coracle.cluster.keep.snapshots";
+        /// The period of which each point stays restorable, such as 30d, or all. The copy records
+        /// it. If unset, the recorded one applies, and 7d in a new copy.
+        keep: Option<Keep> = None, "coracle.cluster.backup.keep";
     }
 }
 
 impl Config {
+    const fn keeps_period(&self) -> bool {
+        matches!(self.keep, Some(Keep::For(_)))
+    }
+
     fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.consensus_endpoints.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty())
     }
@@ -185,6 +200,12 @@ pub enum LaunchError {
     /// The endpoint for the log has no host, or no port.
     #[error("aeron.cluster.backup.catchup.endpoint={0}: expected host:port")]
     CatchupEndpoint(String),
+    /// The copy is to delete old points, but its archive does not sync.
+    #[error(
+        "coracle.cluster.backup.keep: without syncs, a power cut after a deletion could lose the \
+         whole copy: keep all, or let the archive sync"
+    )]
+    Unsynced,
     /// Another process uses the directory.
     #[error("{} is in use by another process", .0.display())]
     Locked(PathBuf),
@@ -269,6 +290,10 @@ pub fn launch(
     let directory = config.directory.as_path();
     let failed = |source| LaunchError::Io { path: directory.to_path_buf(), source };
     let mut ownership = Ownership::take(&config, &aeron.directory, ports, now)?;
+    let keep = keep::choose(&ports.files, &config).map_err(failed)?;
+    if let Some(period @ Keep::For(_)) = keep {
+        report(&format!("the copy keeps each point of the last {}", period.show()));
+    }
     let has_wal = true;
     let (mut recording_log, mut findings) = RecordingLog::open(&ports.files, directory, has_wal)?;
     // Truncates the file at an incomplete entry, which a crash can leave.
@@ -288,7 +313,7 @@ pub fn launch(
         events: ports.event_log(),
     };
     Ok(ClusterBackup {
-        config,
+        config: Config { keep, ..config },
         archive_config: archive,
         services: None,
         admission: None,

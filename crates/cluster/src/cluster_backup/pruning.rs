@@ -1,18 +1,17 @@
-//! Deletes what a backup does not need any more: snapshots beyond
-//! [`Config::keep_snapshots`](super::Config::keep_snapshots), the log before the oldest snapshot
-//! that stays, and a log that a newer copy has replaced.
+//! Deletes what a backup does not need any more: snapshots beyond [`Config::keep`] and
+//! [`Config::keep_snapshots`], the log before the oldest snapshot that stays, and a log that a
+//! newer copy has replaced.
 //!
 //! The backup first updates `recording.log`. Then a round of deletions removes the recordings that
 //! this file no longer lists as valid. If a crash interrupts the round, the next round finds the
 //! remaining recordings in the same way.
-
-use std::io;
 
 use archive_client::{ArchiveClient, Recording, Request};
 use consensus::{RecordingId, SnapshotEntry};
 use wire::archive::segment::segment_base_position;
 use wire::position::{Position, StreamId};
 
+use super::{Config, Keep};
 use crate::files::recording_log::RecordingLog;
 
 /// Maximum number of recordings that one round looks at.
@@ -78,27 +77,33 @@ impl Pruning {
     }
 }
 
-/// Marks all snapshots but the newest `keep` as invalid; `keep` must be at least 1. Returns the
-/// position of the oldest one that stays, or 0 if there are fewer than `keep` snapshots. The caller
-/// syncs the file.
-pub(super) fn invalidate_old_snapshots(
-    log: &mut RecordingLog,
-    keep: usize,
-) -> io::Result<Position> {
-    let entries = log.snapshots();
-    let oldest = oldest_kept(&entries, keep);
-    for entry in entries.iter().filter(|entry| entry.position < oldest) {
-        log.invalidate(entry.recording_id)?;
-    }
-    Ok(oldest)
+/// The position of the oldest snapshot that stays; 0 if the whole log does. With a count and a
+/// period, that is the older of their two snapshots.
+pub(super) fn oldest_kept(entries: &[SnapshotEntry], config: &Config, now_ms: i64) -> Position {
+    let complete = entries.iter().filter(|entry| entry.service_id == MODULE_SERVICE_ID);
+    let mut snapshots: Vec<_> = complete.map(|it| (it.position, millis(it.timestamp))).collect();
+    snapshots.sort_unstable();
+    let skipped = config.keep_snapshots.checked_sub(1);
+    let by_count = skipped.map(|count| snapshots.iter().nth_back(count as usize));
+    let by_age = config.keep.map(|keep| {
+        let Keep::For(period) = keep else { return None };
+        // The earlier of two clocks, so that one that runs ahead deletes nothing.
+        let start_ms = now_ms.min(snapshots.last()?.1).saturating_sub(period.as_millis());
+        // The points at the start of the period need the last snapshot before it.
+        snapshots.iter().take_while(|(_, time_ms)| *time_ms <= start_ms).last()
+    });
+    let oldest = by_count.into_iter().chain(by_age).min().flatten();
+    oldest.map_or(Position(0), |(position, _)| *position)
 }
 
-/// 0 if there are fewer than `keep` snapshots.
-pub(super) fn oldest_kept(entries: &[SnapshotEntry], keep: usize) -> Position {
-    let complete = entries.iter().filter(|entry| entry.service_id == MODULE_SERVICE_ID);
-    let mut positions: Vec<Position> = complete.map(|entry| entry.position).collect();
-    positions.sort_unstable();
-    positions.into_iter().nth_back(keep - 1).unwrap_or(Position(0))
+/// Members do not name the unit of their time stamps. For dates from 1974 to 5000, its size shows
+/// whether one is in milliseconds, microseconds or nanoseconds.
+const fn millis(timestamp: i64) -> i64 {
+    match timestamp {
+        100_000_000_000_000_000.. => timestamp / 1_000_000,
+        100_000_000_000_000.. => timestamp / 1_000,
+        _ => timestamp,
+    }
 }
 
 /// The beginning of the segment that contains `position`; `None` if the recording has no earlier
@@ -108,4 +113,48 @@ fn start_after_purge(recording: &Recording, position: Position) -> Option<Positi
     let position = position.max(start).0;
     Some(Position(segment_base_position(start.0, position, term_length, segment_length)))
         .filter(|&base| base > start)
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::LeadershipTermId;
+    use runtime::config::Setting;
+
+    use super::*;
+
+    const DAY_MS: i64 = 86_400_000;
+    const START_MS: i64 = 20_000 * DAY_MS;
+
+    /// The snapshots of the days 1 to 10 have the day as position, and `per_ms` ticks in each ms.
+    fn oldest(keep: &str, keep_snapshots: u32, today: i64, per_ms: i64) -> i64 {
+        let entry = |day| SnapshotEntry {
+            recording_id: RecordingId(day),
+            term: LeadershipTermId(0),
+            position: Position(day),
+            timestamp: (START_MS + day * DAY_MS) * per_ms,
+            service_id: MODULE_SERVICE_ID,
+        };
+        let (entries, keep): (Vec<_>, _) = ((1..=10).map(entry).collect(), Setting::parse(keep));
+        let config = Config { keep: keep.unwrap(), keep_snapshots, ..Config::default() };
+        oldest_kept(&entries, &config, START_MS + today * DAY_MS).0
+    }
+
+    #[test]
+    fn a_period_keeps_the_last_snapshot_before_it_in_each_unit_of_time() {
+        for per_ms in [1, 1_000, 1_000_000] {
+            let kept = ["7d", "180h", "1s", "10d", "all"].map(|it| oldest(it, 0, 10, per_ms));
+            assert_eq!(kept, [3, 2, 9, 0, 0]);
+        }
+    }
+
+    #[test]
+    fn a_clock_that_runs_ahead_deletes_no_more() {
+        assert_eq!([oldest("7d", 0, 9_000, 1), oldest("7d", 0, 8, 1)], [3, 1]);
+    }
+
+    #[test]
+    fn a_count_and_a_period_keep_what_either_needs() {
+        let options = [("", 2), ("", 11), ("7d", 2), ("7d", 9), ("all", 2)];
+        assert_eq!(options.map(|(keep, count)| oldest(keep, count, 10, 1)), [9, 0, 3, 2, 0]);
+    }
 }

@@ -236,6 +236,6 @@ impl Running {
         };
         let end = copied.map(|copied| copied.end);
         progress.check(end, connection.end.newest() > end, self.config.progress_timeout, now)?;
-        end.map_or(Ok(()), |end| self.complete(end))
+        end.map_or(Ok(()), |end| self.complete(end, now))
     }
 }

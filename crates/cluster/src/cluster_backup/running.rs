@@ -35,7 +35,7 @@ use super::search::{Search, SearchContext};
 use super::service_feed::ServiceFeed;
 use super::source_end::SourceEnd;
 use super::term_scan::TermScan;
-use super::{Config, MEMBERS_FILE_NAME, Report};
+use super::{Config, MEMBERS_FILE_NAME, OVERTAKEN, Report};
 use crate::features::queries::standby::StandbyQueries;
 use crate::files::identity::{self, CopyIdentity};
 use crate::files::recording_log::RecordingLog;
@@ -475,6 +475,13 @@ impl Running {
             && copied.is_some_and(|(first, last)| first < last)
         {
             self.attempts.on_progress();
+        }
+        if matches!(error, BackupError::Purged { .. })
+            && self.attempts.has_tried_all()
+            && self.config.keeps_period()
+            && self.feed.is_none()
+        {
+            return Err(Halt::Failed(OVERTAKEN.to_string()));
         }
         let is_hopeless = self.single_copy.is_some() && self.attempts.is_hopeless(error);
         if is_hopeless || matches!(error, BackupError::RecordingLog(_)) {

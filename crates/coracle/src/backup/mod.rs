@@ -34,6 +34,7 @@ use wire::cluster::files::feed_folder;
 pub use feed::FeedFiles;
 pub(crate) use feed::move_to_feed_directory;
 pub use repair::{Repaired, repair};
+pub(crate) use restore::RESTORED_FILE_NAME;
 pub use restore::{Restored, restore};
 use snapshots::CheckedSnapshot;
 use stopped::Holdings;

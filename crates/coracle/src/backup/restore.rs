@@ -16,7 +16,7 @@ use std::sync::Arc;
 use archive::catalog::{Catalog, CatalogReader, Recording};
 use archive::segment::{self, Name};
 use archive::tools;
-use cluster::cluster_backup::{RESTORING_FILE_NAME, STOP_FILE_NAME};
+use cluster::cluster_backup::{KEEP_FILE_NAME, RESTORING_FILE_NAME, STOP_FILE_NAME};
 use cluster::directory::LOCK_FILE_NAME;
 use consensus::RecordingId;
 use os::files::OsFiles;
@@ -28,7 +28,7 @@ use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 use super::{Contents, CopyError, Directories, Limit, Scope, examine, io_error, tables};
 
 /// The file in the cluster directory that names the copy and the point of a complete restore.
-const RESTORED_FILE_NAME: &str = "restored.txt";
+pub(crate) const RESTORED_FILE_NAME: &str = "restored.txt";
 
 /// The result of a restore.
 #[derive(Clone, Debug)]
@@ -267,7 +267,7 @@ fn is_needed(name: &str, contents: &Contents) -> bool {
 /// Whether a file other than a segment describes the copy, and not the process of the backup.
 pub(super) fn is_state_file(name: &str) -> bool {
     let is_of_process = name.contains("-mark") || name.starts_with("backup-upload.");
-    !is_of_process && ![STOP_FILE_NAME, RESTORED_FILE_NAME].contains(&name)
+    !is_of_process && ![KEEP_FILE_NAME, STOP_FILE_NAME, RESTORED_FILE_NAME].contains(&name)
 }
 
 /// Ends the log at the point of the restore, and removes the recordings that were not copied.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use futures_util::TryStreamExt as _;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::path::Path;
 use object_store::{
     Certificate, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, PutPayload, RetryConfig,
@@ -26,8 +26,12 @@ use settings::{Credentials, Settings};
 const PAUSE: Duration = Duration::from_millis(500);
 /// Far above the length of any object that an uploader writes.
 const OBJECT_BYTES_MAX: u64 = 1 << 30;
+/// The code with which a server refuses to read an archived object.
+const ARCHIVED: &str = "InvalidObjectState";
+/// How servers refuse to delete a locked object, if not with the status 403.
+const LOCKED: [&str; 3] = ["ObjectLocked", "WORM protected", "FileImmutable"];
 
-/// How to reach a store. The first two fields override the variables and the profile.
+/// How to reach a store. The first three fields override the variables and the profile.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ClientOptions {
@@ -35,6 +39,9 @@ pub struct ClientOptions {
     pub endpoint: Option<String>,
     /// The region for which requests are signed.
     pub region: Option<String>,
+    /// Whether requests have the bucket in the host name, and not in the path. `None` leaves that
+    /// to the profile, and then to the endpoint.
+    pub has_bucket_in_host: Option<bool>,
     /// Whether to ask the metadata service of the cloud if no other credentials are given.
     pub asks_metadata_service: bool,
     /// The variables `AWS_*` and `HOME`. The client does not read them from the process.
@@ -50,6 +57,7 @@ impl Default for ClientOptions {
         Self {
             endpoint: None,
             region: None,
+            has_bucket_in_host: None,
             asks_metadata_service: false,
             variables: BTreeMap::new(),
             patience: Duration::ZERO,
@@ -92,6 +100,8 @@ impl Client {
             .with_virtual_hosted_style_request(settings.has_bucket_in_host)
             .with_client_options(http_options(&settings, options)?)
             .with_retry(retry)
+            // A bucket with Object Lock accepts no write without a checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
             // Not all servers delete in bulk.
             .with_disable_bulk_delete(true);
         let bucket = with_credentials(builder, settings.credentials).build();
@@ -144,13 +154,28 @@ impl Store for Client {
 
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
         let path = self.path(name);
-        self.run(async || match unless_missing(self.bucket.get(&path).await)? {
-            None => Ok(Ok(None)),
-            Some(found) if found.meta.size > OBJECT_BYTES_MAX => {
-                Ok(Err(Error::Damaged(format!("{name} is longer than any object of a backup"))))
+        let damaged = |text| Ok(Err(Error::Damaged(format!("{name} {text}"))));
+        self.run(async || match unless_missing(self.bucket.get(&path).await) {
+            Ok(None) => Ok(Ok(None)),
+            Ok(Some(found)) if found.meta.size > OBJECT_BYTES_MAX => {
+                damaged("is longer than any object of a backup")
             }
-            Some(found) => Ok(Ok(Some(found.bytes().await?.into()))),
+            Ok(Some(found)) => Ok(Ok(Some(found.bytes().await?.into()))),
+            Err(error) if mentions(&error, &[ARCHIVED]) => {
+                damaged("is archived, and cannot be read until you have thawed it")
+            }
+            Err(error) => Err(error),
         })?
+    }
+
+    fn is_archived(&self, name: &str) -> Result<bool, Error> {
+        let path = self.path(name);
+        self.run(async || match unless_missing(self.bucket.get_range(&path, 0..1).await) {
+            Err(error) if mentions(&error, &[ARCHIVED]) => Ok(true),
+            // A server may ignore the range, and begin to send the whole object.
+            Err(error) if !mentions(&error, &["non-partial response"]) => Err(error),
+            _ => Ok(false),
+        })
     }
 
     fn head(&self, name: &str) -> Result<Option<Entry>, Error> {
@@ -175,10 +200,20 @@ impl Store for Client {
         Ok(found.common_prefixes.iter().filter_map(Path::filename).map(String::from).collect())
     }
 
-    fn delete(&self, name: &str) -> Result<(), Error> {
+    fn delete(&self, name: &str) -> Result<bool, Error> {
         let path = self.path(name);
-        self.run(async || unless_missing(self.bucket.delete(&path).await).map(drop))
+        self.run(async || match unless_missing(self.bucket.delete(&path).await) {
+            Err(object_store::Error::PermissionDenied { .. }) => Ok(false),
+            Err(error) if mentions(&error, &LOCKED) => Ok(false),
+            result => result.map(|_| true),
+        })
     }
+}
+
+/// The library has the code of the server's answer only in the text of its error.
+fn mentions(error: &object_store::Error, words: &[&str]) -> bool {
+    let text = error.to_string();
+    words.iter().any(|word| text.contains(word))
 }
 
 fn unless_missing<T>(result: object_store::Result<T>) -> object_store::Result<Option<T>> {
@@ -232,7 +267,7 @@ fn with_credentials(builder: AmazonS3Builder, credentials: Credentials) -> Amazo
             (Key::WebIdentityTokenFile, Some(token_file)),
             (Key::RoleArn, Some(role)),
             (Key::RoleSessionName, session_name),
-            (Key::StsEndpoint, endpoint),
+            (Key::StsEndpoint, Some(endpoint)),
         ],
         Credentials::MetadataService { relative_uri, full_uri, token_file } => vec![
             (Key::ContainerCredentialsRelativeUri, relative_uri),

@@ -10,6 +10,9 @@ use crate::Address;
 /// Reads a file.
 pub(super) type Read<'a> = &'a dyn Fn(&str) -> io::Result<String>;
 
+/// Stores that refuse requests with the bucket in the path: Alibaba OSS and Tencent COS.
+const HOST_STYLE_DOMAINS: [&str; 2] = [".aliyuncs.com", ".myqcloud.com"];
+
 pub(super) struct Settings {
     pub(super) endpoint: String,
     /// Otherwise the bucket is the first part of each path.
@@ -31,7 +34,7 @@ pub(super) enum Credentials {
         token_file: String,
         role: String,
         session_name: Option<String>,
-        endpoint: Option<String>,
+        endpoint: String,
     },
     MetadataService {
         relative_uri: Option<String>,
@@ -65,15 +68,13 @@ impl Values<'_> {
     fn web_identity(
         &self,
         [token_file, role, session_name]: [&str; 3],
-        variables: &Values<'_>,
+        sts: &str,
     ) -> Result<Option<Credentials>, String> {
         let Some((token_file, role)) = self.pair(token_file, role)? else { return Ok(None) };
-        let endpoint =
-            variables.get("AWS_ENDPOINT_URL_STS").or_else(|| variables.get("AWS_ENDPOINT_URL"));
-        if let Some(url) = endpoint.as_ref().filter(|url| !url.starts_with("https://")) {
-            return Err(format!("{url}: a web identity needs https, so set AWS_ENDPOINT_URL_STS"));
+        if !sts.starts_with("https://") {
+            return Err(format!("{sts}: a web identity needs https, so set AWS_ENDPOINT_URL_STS"));
         }
-        let session_name = self.get(session_name);
+        let (session_name, endpoint) = (self.get(session_name), sts.to_string());
         Ok(Some(Credentials::WebIdentity { token_file, role, session_name, endpoint }))
     }
 }
@@ -99,43 +100,69 @@ impl Settings {
             return Err(format!("region {region:?}: expected a name such as eu-west-1"));
         }
         let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
-        let (endpoint, has_bucket_in_host) =
-            match first_of(&options.endpoint, &names, "endpoint_url") {
-                Some(url) => (check_endpoint(&url)?, false),
-                None => aws_endpoint(&address.bucket, &region),
-            };
-        let credentials = credentials(&variables, &profile, options.asks_metadata_service)?;
+        let given = first_of(&options.endpoint, &names, "s3.endpoint_url");
+        let given = given.or_else(|| profile.get("endpoint_url"));
+        let style = match profile.get("s3.addressing_style").as_deref() {
+            None | Some("auto") => None,
+            Some(style @ ("virtual" | "path")) => Some(style == "virtual"),
+            Some(other) => {
+                return Err(format!("addressing_style = {other}: expected auto, virtual or path"));
+            }
+        };
+        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+        // The certificate of AWS does not cover a host name with a bucket that has dots.
+        let is_label = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
+        let for_aws = given.is_none().then(|| address.bucket.bytes().all(is_label));
+        let style = style.filter(|_| for_aws != Some(false));
+        let (endpoint, has_bucket_in_host) = bucket_endpoint(
+            &given.unwrap_or_else(|| format!("https://s3.{region}.{domain}")),
+            &address.bucket,
+            options.has_bucket_in_host.or(style).or(for_aws),
+        )?;
+        let sts =
+            first_of(&None, &["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "sts.endpoint_url");
+        let sts = sts.unwrap_or_else(|| format!("https://sts.{region}.{domain}"));
+        let credentials = credentials(&variables, &profile, &sts, options.asks_metadata_service)?;
         let ca_bundle = first_of(&None, &["AWS_CA_BUNDLE"], "ca_bundle");
         Ok(Self { endpoint, has_bucket_in_host, region, credentials, ca_bundle })
     }
 }
 
-fn check_endpoint(text: &str) -> Result<String, String> {
+/// Returns the URL for the requests, and whether its host has the bucket. Without a value in
+/// `has_bucket_in_host`, the domain decides.
+fn bucket_endpoint(
+    text: &str,
+    bucket: &str,
+    has_bucket_in_host: Option<bool>,
+) -> Result<(String, bool), String> {
     let is_valid = |url: &reqwest::Url| {
         let has_extras = url.query().is_some() || url.fragment().is_some();
         ["http", "https"].contains(&url.scheme()) && !has_extras
     };
-    match reqwest::Url::parse(text).ok().filter(is_valid) {
-        Some(url) if !url.username().is_empty() || url.password().is_some() => {
-            Err("the endpoint must not have a user or a password".to_string())
-        }
-        Some(url) => Ok(url.as_str().trim_end_matches('/').to_string()),
-        None => Err(format!("endpoint {text}: expected a URL such as https://s3.example.com:9000")),
+    let expected =
+        || format!("endpoint {text}: expected a URL such as https://s3.example.com:9000");
+    let mut url = reqwest::Url::parse(text).ok().filter(is_valid).ok_or_else(expected)?;
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err("the endpoint must not have a user or a password".to_string());
     }
-}
-
-/// The certificate of AWS does not cover a host name with a bucket that has dots.
-fn aws_endpoint(bucket: &str, region: &str) -> (String, bool) {
-    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    match bucket.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-') {
-        true => (format!("https://{bucket}.s3.{region}.{domain}"), true),
-        false => (format!("https://s3.{region}.{domain}"), false),
+    let domain = url.domain().unwrap_or_default().to_string();
+    let needs_host = || HOST_STYLE_DOMAINS.iter().any(|it| domain.ends_with(it));
+    let has_bucket_in_host = has_bucket_in_host.unwrap_or_else(needs_host);
+    if has_bucket_in_host
+        && (domain.is_empty() || url.set_host(Some(&format!("{bucket}.{domain}"))).is_err())
+    {
+        return Err(format!(
+            "endpoint {text}: the bucket {bucket} cannot be a part of this host name: give \
+             --s3-addressing path"
+        ));
     }
+    Ok((url.as_str().trim_end_matches('/').to_string(), has_bucket_in_host))
 }
 
 fn credentials(
     variables: &Values<'_>,
     profile: &Values<'_>,
+    sts: &str,
     may_ask: bool,
 ) -> Result<Credentials, String> {
     if let Some(keys) =
@@ -144,7 +171,7 @@ fn credentials(
         return Ok(keys);
     }
     let names = ["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME"];
-    if let Some(identity) = variables.web_identity(names, variables)? {
+    if let Some(identity) = variables.web_identity(names, sts)? {
         return Ok(identity);
     }
     let unsupported = [
@@ -162,7 +189,7 @@ fn credentials(
     }
     let names = ["web_identity_token_file", "role_arn", "role_session_name"];
     let keys = profile.keys(["aws_access_key_id", "aws_secret_access_key", "aws_session_token"])?;
-    if let Some(found) = profile.web_identity(names, variables)?.or(keys) {
+    if let Some(found) = profile.web_identity(names, sts)?.or(keys) {
         return Ok(found);
     }
     if !may_ask {
@@ -189,51 +216,61 @@ fn metadata_service(variables: &Values<'_>) -> Result<Credentials, String> {
     Ok(Credentials::MetadataService { relative_uri, full_uri, token_file })
 }
 
-/// The keys of the selected profile. Those of the file with credentials override the others.
+/// The keys of the selected profile, with those of the section that its key `services` names.
+/// Those of the file with credentials override the others.
 fn read_profile(
     variables: &Values<'_>,
     read: Read<'_>,
 ) -> Result<BTreeMap<String, String>, String> {
     let selected = variables.get("AWS_PROFILE");
     let name = selected.as_deref().unwrap_or("default");
-    let mut profile: Option<BTreeMap<String, String>> = None;
+    let mut texts = Vec::new();
     for (variable, file) in
         [("AWS_CONFIG_FILE", "config"), ("AWS_SHARED_CREDENTIALS_FILE", "credentials")]
     {
         let usual = || Some(format!("{}/.aws/{file}", variables.get("HOME")?));
         let Some(path) = variables.get(variable).or_else(usual) else { continue };
         match read(&path) {
-            Ok(text) => section(&text, name)
-                .into_iter()
-                .for_each(|it| profile.get_or_insert_default().extend(it)),
+            Ok(text) => texts.push(text),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // A service may have a home that it cannot read.
             Err(_) if selected.is_none() && variables.get(variable).is_none() => {}
             Err(error) => return Err(format!("{path}: {error}")),
         }
     }
-    match (profile, selected) {
-        (None, Some(name)) => Err(format!("AWS_PROFILE={name}: no file has this profile")),
-        (profile, _) => Ok(profile.unwrap_or_default()),
+    let text = texts.join("\n[]\n");
+    let mut profile = match section(&text, &[name, &format!("profile {name}")]) {
+        None if selected.is_some() => {
+            return Err(format!("AWS_PROFILE={name}: no file has this profile"));
+        }
+        found => found.unwrap_or_default(),
+    };
+    if let Some(name) = Values(&profile).get("services") {
+        let missing = || format!("the profile has services = {name}, but no file has that section");
+        profile.extend(section(&text, &[&format!("services {name}")]).ok_or_else(missing)?);
     }
+    Ok(profile)
 }
 
-/// The keys of `[NAME]` or `[profile NAME]`, without the indented keys of nested sections.
-fn section(text: &str, name: &str) -> Option<BTreeMap<String, String>> {
-    let (mut keys, mut is_inside, mut is_nested) = (None, false, false);
-    for raw in text.trim_start_matches('\u{feff}').lines() {
+/// The keys of the sections with one of these titles. An indented key below `s3 =` is `s3.KEY`.
+fn section(text: &str, titles: &[&str]) -> Option<BTreeMap<String, String>> {
+    let (mut keys, mut is_inside, mut parent) = (None, false, None);
+    for raw in text.lines().map(|line| line.trim_start_matches('\u{feff}')) {
         let line = raw.trim();
         if let Some((title, _)) = line.strip_prefix('[').and_then(|it| it.split_once(']')) {
-            is_inside = title.trim().strip_prefix("profile ").unwrap_or(title).trim() == name;
-            is_nested = false;
+            is_inside = titles.iter().any(|it| it.split_whitespace().eq(title.split_whitespace()));
+            parent = None;
             keys = keys.or_else(|| is_inside.then(BTreeMap::new));
         } else if let (Some(keys), Some((key, value))) = (&mut keys, line.split_once('='))
             && is_inside
             && !line.starts_with(['#', ';'])
-            && !(is_nested && raw.starts_with([' ', '\t']))
         {
-            is_nested = value.trim().is_empty();
-            keys.insert(key.trim().to_lowercase(), value.trim().to_string());
+            let (mut key, value) = (key.trim().to_lowercase(), value.trim());
+            match &parent {
+                Some(parent) if raw.starts_with([' ', '\t']) => key = format!("{parent}.{key}"),
+                _ => parent = value.is_empty().then(|| key.clone()),
+            }
+            keys.insert(key, value.to_string());
         }
     }
     keys

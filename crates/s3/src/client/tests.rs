@@ -14,7 +14,11 @@ const FILES: [(&str, &str); 2] = [
     (
         "/user/.aws/config",
         "[default]\nregion = eu-west-1\ns3 =\n  region = nested\n[profile sso]\nsso_session = x\n\
-         [profile pod]\r\nrole_arn = role\r\nweb_identity_token_file = /token\r\n",
+         [profile pod]\r\nrole_arn = role\r\nweb_identity_token_file = /token\r\n\
+         [profile own]\nservices = own\nendpoint_url = http://all\n\
+         s3 =\n  addressing_style = virtual\n\
+         [services own]\nsts =\n  endpoint_url = https://sts\ns3 =\n  endpoint_url = http://s3:1\n\
+         [profile lost]\nservices = lost\n",
     ),
     (
         "/user/.aws/credentials",
@@ -111,6 +115,37 @@ fn the_address_at_aws_has_the_bucket_in_its_host_unless_it_has_dots() {
 }
 
 #[test]
+fn the_flag_the_profile_or_the_domain_puts_the_bucket_into_the_host() {
+    let chosen = |endpoint: &str, has_bucket_in_host, profile| {
+        let given = options(&[KEYS[0], KEYS[1], ("HOME", "/user"), ("AWS_PROFILE", profile)]);
+        let given = ClientOptions { endpoint: Some(endpoint.into()), has_bucket_in_host, ..given };
+        choose("s3://b", &given).map_or_else(|error| error, |it| it.endpoint)
+    };
+    let oss = "https://oss-eu-west-1.aliyuncs.com";
+    assert_eq!(chosen(oss, None, ""), "https://b.oss-eu-west-1.aliyuncs.com");
+    assert_eq!(chosen(oss, Some(false), "own"), oss);
+    assert_eq!(chosen("http://store:9", Some(true), ""), "http://b.store:9");
+    assert!(chosen("http://127.0.0.1", Some(true), "").ends_with("give --s3-addressing path"));
+    assert_eq!(chosen("", None, "own"), "http://b.s3:1");
+    assert!(chosen("", None, "lost").starts_with("the profile has services = lost"));
+}
+
+#[test]
+fn a_web_identity_asks_the_token_service_of_its_profile_or_region() {
+    let sts = |variable| {
+        let identity = [("AWS_ROLE_ARN", "r"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "/t")];
+        let given = options(&[identity[0], identity[1], ("HOME", "/user"), variable]);
+        match choose("s3://b", &given).unwrap().credentials {
+            Credentials::WebIdentity { endpoint, .. } => endpoint,
+            _ => panic!("other credentials were chosen"),
+        }
+    };
+    assert_eq!(sts(("AWS_REGION", "cn-north-1")), "https://sts.cn-north-1.amazonaws.com.cn");
+    assert_eq!(sts(("AWS_REGION", "")), "https://sts.eu-west-1.amazonaws.com");
+    assert_eq!(sts(("AWS_PROFILE", "own")), "https://sts");
+}
+
+#[test]
 fn errors_show_no_token() {
     let sts = "Error performing POST https://sts/?Action=A&WebIdentityToken=secret in 1s";
     assert_eq!(without_secrets(sts), "Error performing POST https://sts/ in 1s");
@@ -162,6 +197,7 @@ fn a_write_that_was_stored_but_answered_with_500_is_repeated_without_a_condition
     for (head, body) in requests.iter() {
         assert!(head.starts_with("PUT /bucket/prefix/a/b ") && !head.contains("\nif-"), "{head}");
         assert!(body == b"content" && head.contains(&crate::store::checksum(body)));
+        assert!(head.contains("\nx-amz-checksum-sha256: "), "Object Lock needs a checksum");
     }
 }
 
@@ -189,6 +225,26 @@ fn a_refusal_and_a_server_that_has_never_worked_are_reported_at_once() {
     let (client, requests) = serve(|_, stream| begin(stream, 500, 0));
     assert!(matches!(client.get("a"), Err(Error::Store(_))));
     assert_eq!(requests.lock().unwrap().len(), 3);
+}
+
+#[test]
+fn archived_and_locked_objects_are_told_from_failures() {
+    let (client, _) = serve(|number, stream| {
+        let (status, code) = [
+            (403, ARCHIVED),
+            (403, ARCHIVED),
+            (200, ""),
+            (403, "Other"),
+            (403, ""),
+            (409, LOCKED[0]),
+        ][number];
+        let text = format!("<Error><Code>{code}</Code></Error>");
+        begin(stream, status, text.len());
+        stream.write_all(text.as_bytes()).unwrap();
+    });
+    assert!(matches!(client.get("a"), Err(Error::Damaged(text)) if text.contains("is archived")));
+    assert_eq!([(); 3].map(|()| client.is_archived("a").ok()), [Some(true), Some(false), None]);
+    assert_eq!([(); 2].map(|()| client.delete("a").unwrap()), [false; 2]);
 }
 
 #[test]

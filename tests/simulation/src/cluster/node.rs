@@ -275,6 +275,8 @@ pub(super) fn launch_backup(
         consensus_endpoints: endpoints,
         interval,
         cool_down: Nanos::from_millis(500),
+        // No run lasts for days, and only the program moves a copy aside that was overtaken.
+        keep: (config.cluster.snapshots.keep == 0).then_some(cluster_backup::Keep::All),
         ..node::backup::agent_options(&config).map_err(|error| error.to_string())?
     };
     let backup = node::backup::launch_with(config, options, report, ports, now);

@@ -17,6 +17,10 @@ pub(super) struct StoreFlags {
     /// Region of the bucket [default: AWS_REGION, that of the profile, or us-east-1].
     #[arg(long, value_name = "REGION")]
     pub(super) s3_region: Option<String>,
+    /// Whether requests have the bucket in the host name (virtual) or in the path [default: as
+    /// the profile says, or as the store is known to need].
+    #[arg(long, value_name = "STYLE", value_parser = ["virtual", "path"])]
+    pub(super) s3_addressing: Option<String>,
     /// If no credentials are given, ask the metadata service of EC2, ECS or EKS for them.
     #[arg(long)]
     pub(super) s3_metadata_service: bool,
@@ -28,9 +32,6 @@ pub(super) struct UploadFlags {
     /// Keep the copy in s3://BUCKET/PREFIX too. See docs/operating/s3.md.
     #[arg(long, value_name = "ADDRESS")]
     pub(super) to: Option<String>,
-    /// Keep each point of this period restorable in the store, such as 30d [default: all].
-    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "to")]
-    pub(super) keep: Option<Duration>,
     /// Pause between two uploads.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "to")]
     #[arg(default_value = "10s")]
@@ -59,7 +60,10 @@ pub(super) struct DownloadFlags {
 
 impl StoreFlags {
     pub(super) const fn is_given(&self) -> bool {
-        self.s3_endpoint.is_some() || self.s3_region.is_some() || self.s3_metadata_service
+        self.s3_endpoint.is_some()
+            || self.s3_region.is_some()
+            || self.s3_addressing.is_some()
+            || self.s3_metadata_service
     }
 }
 
@@ -80,7 +84,6 @@ pub(super) fn as_address(copy: &Path) -> Option<&str> {
     copy.to_str().filter(|text| text.starts_with("s3://"))
 }
 
-/// 0 is refused: it could mean "nothing" as well as "for ever".
 fn duration(text: &str) -> Result<Duration, String> {
     let nanos = Interval::parse(text).ok().and_then(|it| u64::try_from(it.0.0).ok());
     let expected = || "expected a duration above 0 such as 30d, with ms, s, m, h or d".to_string();

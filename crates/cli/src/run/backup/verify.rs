@@ -102,7 +102,7 @@ fn damage(contents: &Contents) -> impl Iterator<Item = &String> {
     log.chain(&contents.snapshot_damage).chain(&contents.feed.damage)
 }
 
-fn is_intact(contents: &Contents) -> bool {
+pub(super) fn is_intact(contents: &Contents) -> bool {
     damage(contents).next().is_none()
 }
 

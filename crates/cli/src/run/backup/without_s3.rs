@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use coracle::backup::{Contents, CopyError, Directories, Limit, Restored};
+use coracle::cluster::cluster_backup::Keep;
 
 use super::store_flags::{DownloadFlags, StoreFlags, UploadFlags};
 use crate::Failure;
@@ -21,6 +22,7 @@ impl Uploads {
     pub(super) fn new(
         address: &str,
         _: &UploadFlags,
+        _: Option<Keep>,
         _: &Directories,
         _: Duration,
     ) -> Result<Self, Failure> {

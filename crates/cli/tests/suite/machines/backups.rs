@@ -72,6 +72,12 @@ impl Machines {
         assert_eq!(self.run("snapshot node1").0, Some(0));
     }
 
+    /// Adds 80 kB to the log of machine 1, and lets it take a snapshot.
+    fn fill_segment_and_snapshot(&mut self) {
+        (0..2).for_each(|_| self.echo_all(1, &[&[0; 8_000][..]; 5]));
+        assert_eq!(self.run("snapshot node1").0, Some(0));
+    }
+
     /// The files with events, oldest first.
     fn feed_files(&self, number: u8) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(self.path("node", number).join("cluster/feed-0")).unwrap();
@@ -309,6 +315,60 @@ fn a_backup_deletes_the_files_that_had_expired_before_its_oldest_snapshot() {
         oldest.push(machines.feed_files(BACKUP)[0].clone());
     }
     assert!(oldest[0] < oldest[1] && oldest[1] < oldest[2], "{oldest:?}");
+}
+
+#[test]
+fn a_backup_deletes_by_its_recorded_period_and_one_without_a_record_deletes_nothing() {
+    let mut machines = Machines::new(24_930);
+    machines.start(1, &[1], "");
+    let record = machines.path("node", BACKUP).join("cluster/backup-keep.dat");
+    let mut snapshot_counts = Vec::new();
+    for flags in ["", "", "--keep 1ms", "", "--keep-snapshots 0", "--keep 1ms", "forget"] {
+        machines.fill_segment_and_snapshot();
+        if flags == "forget" {
+            std::fs::remove_file(&record).unwrap();
+        }
+        machines.start_backup(&format!("--once {}", flags.replace("forget", "")));
+        assert_eq!(machines.await_exit(BACKUP), Some(0), "{}", machines.output(BACKUP));
+        assert_eq!(record.exists(), flags != "forget");
+        snapshot_counts.push(machines.verify().1["snapshots"].as_array().unwrap().len());
+    }
+    assert_eq!(snapshot_counts, [1, 2, 2, 2, 3, 2, 3]);
+}
+
+#[test]
+fn a_copy_that_purges_have_overtaken_stays_restorable_for_its_period() {
+    let mut machines = Machines::new(24_970);
+    machines.start(1, &[1], "--keep-snapshots 1 -D aeron.archive.segment.file.length=64k");
+    machines.echo(1);
+    let (end, copy) = (machines.back_up_once(), machines.path("node", BACKUP));
+    machines.until("a purge", |it| {
+        it.fill_segment_and_snapshot();
+        !it.path("node", 1).join("archive/0-0.rec").exists()
+    });
+    assert!(machines.back_up_once()["position"].as_i64() > end["position"].as_i64());
+    let mut folders = std::fs::read_dir(copy).unwrap().map(|it| it.unwrap().path());
+    let earlier = folders.find(|it| it.to_str().unwrap().contains("/until-")).unwrap();
+    let restore = format!("backup restore {} node2", earlier.display());
+    machines.expect(&restore, 0, &format!("restored to position {}", end["position"]));
+    machines.echo(1);
+    machines.start_backup("--once --keep 1ms");
+    assert_eq!((machines.await_exit(BACKUP), earlier.exists()), (Some(0), false));
+}
+
+#[test]
+fn the_copy_of_a_single_member_starts_only_by_a_promotion() {
+    let mut machines = Machines::new(24_990);
+    machines.start(1, &[1], "");
+    machines.echo(1);
+    machines.back_up_once();
+    machines.start(BACKUP, &[BACKUP], "");
+    machines.await_failure(BACKUP, "is the copy of another cluster");
+    machines.start(BACKUP, &[BACKUP], "--promote");
+    machines.await_failure(BACKUP, "the old cluster still answers");
+    machines.kill(1);
+    machines.start(BACKUP, &[BACKUP], "--promote");
+    machines.echo(BACKUP);
 }
 
 #[test]

@@ -147,6 +147,11 @@ impl Machines {
     /// machine `number`.
     #[track_caller]
     fn echo(&mut self, number: u8) {
+        self.echo_all(number, &[b"hello"]);
+    }
+
+    #[track_caller]
+    fn echo_all(&mut self, number: u8, messages: &[&[u8]]) {
         let mut before = 0;
         self.until("an answer", |it| {
             let config = cluster_client::Config {
@@ -158,7 +163,7 @@ impl Machines {
             let driver = client::Config { directory, ..client::Config::default() };
             let answer = ClusterSession::connect(config, driver).and_then(|mut session| {
                 before = it.echoes(number).unwrap_or(0);
-                session.send(b"hello")?;
+                messages.iter().try_for_each(|it| session.send(it).map(drop))?;
                 Ok(session.receive(Nanos::from_secs(5))?.is_some())
             });
             let is_answered = matches!(answer, Ok(true));

@@ -47,8 +47,8 @@ pub(crate) enum BackupError {
     Log(#[from] LogFault),
     #[error(
         "member {member} has deleted its log before {start}, and the copy ends at {end}: asking \
-         the other members. If none has that part, a standby and a backup with --keep-snapshots \
-         begin again at a snapshot, and other backups need an empty directory"
+         the other members. If none has that part, a backup that keeps everything needs an empty \
+         directory, and other copies begin again at a snapshot"
     )]
     Purged { member: i32, start: i64, end: i64 },
     #[error("the member has deleted the log after its snapshot at {0}: asking for a newer one")]

@@ -25,7 +25,7 @@ use runtime::files::{FileLock, Files, lock_with_retries};
 use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 
 use super::probe::Probe;
-use crate::backup::{self, Contents, Directories, Scope};
+use crate::backup::{self, Contents, Directories, RESTORED_FILE_NAME, Scope};
 
 /// The file that a promotion or a replacement of a copy keeps locked.
 const CHANGE_LOCK_FILE_NAME: &str = "promotion.lock";
@@ -194,7 +194,9 @@ fn name_of(member: &ClusterMember) -> String {
 fn check_ordinary_start(config: &Config, old_members: &[ClusterMember]) -> io::Result<()> {
     let member = &config.cluster.member;
     let is_only_member = members::parse(&member.members).is_ok_and(|all| all.len() == 1);
-    if is_only_member && old_members.len() > 1 {
+    // A restore brings a cluster back with its old list of members, and the user has asked for it.
+    let is_restored = OsFiles.entry(&member.directory.join(RESTORED_FILE_NAME))?.is_some();
+    if is_only_member && old_members.len() > usize::from(is_restored) {
         return refuse(format!(
             "{} is the copy of another cluster: give --promote to begin a new cluster with it, or \
              run it as a standby (coracle standby, or --standby)",

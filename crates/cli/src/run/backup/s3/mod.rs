@@ -10,10 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle::backup::{self, Contents, CopyError, Directories, Limit, Restored, image};
+use coracle::cluster::cluster_backup::Keep;
 use coracle::os::files::OsFiles;
-use coracle::runtime::EpochNanos;
+use coracle::runtime::config::Setting as _;
 use coracle::runtime::files::{FileLock, Files, lock_with_retries};
 use coracle::runtime::utc::utc;
+use coracle::runtime::{EpochNanos, Nanos};
 use s3::{Backup, Client, ClientOptions, Error, History, Point, Target};
 use serde_json::{Value, json};
 
@@ -32,6 +34,7 @@ fn connect(address: &str, flags: &StoreFlags, patience: Duration) -> Result<Clie
     let mut options = ClientOptions::default();
     options.endpoint.clone_from(&flags.s3_endpoint);
     options.region.clone_from(&flags.s3_region);
+    options.has_bucket_in_host = flags.s3_addressing.as_ref().map(|style| style == "virtual");
     (options.asks_metadata_service, options.patience) = (flags.s3_metadata_service, patience);
     let variables = std::env::vars_os();
     options.variables = variables
@@ -53,16 +56,27 @@ fn range_text((start, end): &(Point, Point)) -> String {
     format!("{start} to {end}")
 }
 
+fn keep_text(history: &History) -> String {
+    let nanos = history.keep.and_then(|period| i64::try_from(period.as_nanos()).ok());
+    nanos.map_or(Keep::All, |it| Keep::For(Nanos(it))).show()
+}
+
+fn history_text(history: &History) -> String {
+    let parent = history.parent.as_ref().map(|it| format!(" (branched from log {it})"));
+    let parent = output::printable(&parent.unwrap_or_default()).to_string();
+    let mut lines = vec![format!("log        {}{parent}", history.name)];
+    lines.extend(history.ranges().iter().map(|range| format!("restores   {}", range_text(range))));
+    lines.push(format!("uploaded   {}", utc(history.newest().written_ms)));
+    lines.push(format!("keeps      {}", keep_text(history)));
+    lines.join("\n")
+}
+
 pub(super) fn list(address: &str, flags: &StoreFlags, is_json: bool) -> Result<(), Failure> {
     let histories = History::list(&connect(address, flags, PATIENCE)?)?;
     let (mut lines, mut logs) = (Vec::new(), Vec::new());
     for history in &histories {
         let (ranges, uploaded) = (history.ranges(), utc(history.newest().written_ms));
-        let parent = history.parent.as_ref().map(|it| format!(" (branched from log {it})"));
-        let parent = output::printable(&parent.unwrap_or_default()).to_string();
-        lines.push(format!("log        {}{parent}", history.name));
-        lines.extend(ranges.iter().map(|range| format!("restores   {}", range_text(range))));
-        lines.push(format!("uploaded   {uploaded}"));
+        lines.push(history_text(history));
         let point = |it: &Point| json!({"position": it.position, "time": time_text(*it)});
         let ranges =
             ranges.iter().map(|(start, end)| json!({"start": point(start), "end": point(end)}));
@@ -71,6 +85,7 @@ pub(super) fn list(address: &str, flags: &StoreFlags, is_json: bool) -> Result<(
             "parent": history.parent,
             "ranges": ranges.collect::<Vec<_>>(),
             "uploaded": uploaded,
+            "keep": keep_text(history),
         }));
     }
     if lines.is_empty() {
@@ -133,7 +148,15 @@ pub(super) fn restore(
 
 fn find(client: &Client, flags: &DownloadFlags, limit: Limit) -> Result<(History, Backup), Error> {
     let histories = History::list(client)?;
-    let history = History::select(&histories, flags.log.as_deref())?;
+    let history = History::select(&histories, flags.log.as_deref()).ok_or_else(|| {
+        let choice: Vec<String> = histories.iter().map(history_text).collect();
+        let choice = format!("{}\nChoose one of these with --log ID", choice.join("\n"));
+        Error::NoBackup(match &flags.log {
+            _ if histories.is_empty() => "there is no complete backup".to_string(),
+            Some(name) => format!("there is no backup of log {name}, only of\n{choice}"),
+            None => format!("there are backups of several logs\n{choice}"),
+        })
+    })?;
     let (target, text) = match limit {
         Limit::Position(position) => (Target::Position(position), format!("position {position}")),
         Limit::Time(time) => (Target::TimeNs(time.0), format!("time {}", utc(time.as_millis()))),

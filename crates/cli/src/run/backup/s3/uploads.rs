@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use coracle::backup::image::{self, Part, Reader};
 use coracle::backup::{self, Directories};
+use coracle::cluster::cluster_backup::Keep;
 use coracle::cluster::directory::LOCK_FILE_NAME;
 use coracle::monitor::{Observer, Place, UploadStatus};
 use coracle::os::clock;
@@ -59,12 +60,17 @@ impl Uploads {
     pub(crate) fn new(
         address: &str,
         flags: &UploadFlags,
+        keep: Option<Keep>,
         copy: &Directories,
         patience: Duration,
     ) -> Result<Self, Failure> {
         let client = Arc::new(super::connect(address, &flags.store, patience)?);
         let mut retention = Retention::default();
-        (retention.keep, retention.grace) = (flags.keep, flags.grace);
+        retention.grace = flags.grace;
+        if let Keep::For(period) = keep.unwrap_or(Keep::DEFAULT) {
+            let choice = if keep.is_some() { s3::Keep::For } else { s3::Keep::RecordedOr };
+            retention.keep = choice(Duration::from_nanos(period.0.unsigned_abs()));
+        }
         let mut status = UploadStatus::default();
         status.address = address.to_string();
         status.age_max_ms = millis(AGE_MAX + 3 * flags.upload_interval);
@@ -160,6 +166,13 @@ impl Uploads {
             result => result?,
         };
         let stored_end = self.uploader.stored_end(&history)?;
+        if let count @ 1.. = self.uploader.take_archived_count() {
+            output::report(format_args!(
+                "warning: {} has archived {count} objects. The next backup does without them, but \
+                 earlier points may not restore: exempt this address from the bucket's rule",
+                self.status.address
+            ));
+        }
         if !was_complete && stored_end.is_none() {
             return Ok(());
         }
@@ -191,9 +204,15 @@ impl Uploads {
     }
 
     fn prune(&mut self) -> Result<(), Failure> {
-        let Pruned { backup_count, object_count, .. } = self.uploader.prune()?;
+        let Pruned { backup_count, object_count, is_refused, .. } = self.uploader.prune()?;
+        let address = &self.status.address;
+        if is_refused {
+            output::report(format_args!(
+                "warning: {address} refuses to delete old objects, which stay until it allows \
+                 that: they are locked, or the credentials lack s3:DeleteObject"
+            ));
+        }
         if object_count > 0 {
-            let address = &self.status.address;
             output::report(format_args!(
                 "deleted {backup_count} manifests and {object_count} objects in {address}"
             ));
