@@ -91,6 +91,9 @@ enum Command {
     /// Runs a service of this program for `coracle replay`.
     #[command(hide = true)]
     ReplayWorker { service: String },
+    /// Replaces pods at which an update would stick, for a job of the Helm chart.
+    #[command(hide = true)]
+    Rollout(control::rollout::Arguments),
     /// Show the counters of a Coracle or Aeron driver.
     Stat(inspect::stat::Arguments),
     /// Show the distinct errors that a driver, an archive and a member have recorded.
@@ -172,6 +175,7 @@ fn main() -> ExitCode {
         Command::Recordings(arguments) => repair::recordings::run(&arguments),
         Command::Replay(arguments) => develop::replay::run(&arguments),
         Command::ReplayWorker { service } => develop::replay::serve(&service),
+        Command::Rollout(arguments) => control::rollout::run(&arguments),
         Command::Stat(arguments) => inspect::stat::run(&arguments),
         Command::Errors(arguments) => inspect::errors::run(&arguments),
         Command::Loss(arguments) => inspect::loss::run(&arguments),

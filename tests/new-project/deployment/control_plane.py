@@ -1,4 +1,4 @@
-"""A real etcd, API server, controller manager and scheduler on loopback, with six nodes."""
+"""A real etcd, API server, controller manager and scheduler in this namespace, with six nodes."""
 
 import json
 import os
@@ -8,13 +8,14 @@ import subprocess
 from pathlib import Path
 
 import httpx
+from containers import NODE_ADDRESS
 from tools import Json, run, until
 
-SERVER = "https://127.0.0.1:6443"
+SERVER = f"https://{NODE_ADDRESS}:6443"
 # Not the controller of nodes, which would miss the heartbeats of kubelets.
 CONTROLLERS = """deployment disruption endpointslice garbage-collector job persistentvolume-binder
     persistentvolume-protection persistentvolumeclaim-protection replicaset serviceaccount
-    statefulset"""
+    statefulset root-ca-certificate-publisher"""
 # Zone a has most nodes, so that members do not spread by chance.
 ZONES = "aaaabc"
 
@@ -28,11 +29,13 @@ class ControlPlane:
         path, token = self.path, secrets.token_hex()
         (path / "tokens").write_text(f"{token},admin,admin,system:masters\n")
         run("openssl", "genrsa", "-out", path / "accounts.key", 2048)
+        # Pods reach the API server here, once their bridge has the same address.
+        run("ip", "address", "replace", f"{NODE_ADDRESS}/32", "dev", "lo")
         etcd = "http://127.0.0.1:2379"
         self.launch(f"""etcd --data-dir=etcd --listen-client-urls={etcd}
             --advertise-client-urls={etcd} --listen-peer-urls=http://127.0.0.1:2380""")
-        self.launch(f"""kube-apiserver --etcd-servers={etcd} --bind-address=127.0.0.1
-            --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --cert-dir=.
+        self.launch(f"""kube-apiserver --etcd-servers={etcd} --bind-address={NODE_ADDRESS}
+            --advertise-address={NODE_ADDRESS} --endpoint-reconciler-type=none --cert-dir=.
             --token-auth-file=tokens --authorization-mode=RBAC
             --service-account-issuer={SERVER} --service-account-key-file=accounts.key
             --service-account-signing-key-file=accounts.key --service-cluster-ip-range=10.78.0.0/16
@@ -60,7 +63,7 @@ class ControlPlane:
         flags = "--kubeconfig=kubeconfig --secure-port=0 --leader-elect=false"
         controllers = ",".join(f"{it}-controller" for it in CONTROLLERS.split())
         self.launch(f"""kube-controller-manager {flags} --controllers={controllers}
-            --flex-volume-plugin-dir=plugins""")
+            --flex-volume-plugin-dir=plugins --root-ca-file=apiserver.crt""")
         self.launch(f"kube-scheduler {flags}")
         for number, zone in enumerate(ZONES):
             name, room = f"{zone}{number}", {"cpu": "1000", "memory": "1000Gi", "pods": "1000"}

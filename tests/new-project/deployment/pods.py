@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Optional
 
 import httpx
-from containers import ENTRY_POINT, Container, Host, mount_memory
+from containers import ENTRY_POINT, NODE_ADDRESS, Container, Host, mount_memory
 from control_plane import ControlPlane
 from tools import Json, run
 
@@ -87,7 +87,8 @@ class Probe:
 
 
 class Pod:
-    def __init__(self, pod: Json, path: Path) -> None:
+    def __init__(self, pod: Json, path: Path, token: str) -> None:
+        self.token = token
         self.metadata, self.spec = pod["metadata"], pod["spec"]
         (self.definition,) = self.spec["containers"]
         self.name: str = self.metadata["name"]
@@ -123,6 +124,12 @@ class Pod:
             if not path.exists():
                 size = int(volume["emptyDir"]["sizeLimit"].removesuffix("Mi")) << 20
                 self.memory.append(mount_memory(path, size))
+        elif "projected" in volume:
+            token, authority = volume["projected"]["sources"]
+            data = objects[f"configmaps/{authority['configMap']['name']}"]["data"]
+            texts = {it["path"]: data[it["key"]] for it in authority["configMap"]["items"]}
+            texts[token["serviceAccountToken"]["path"]] = self.token
+            publish(path, {name: it.encode() for name, it in texts.items()}, 0o440, group)
         else:
             source = volume.get("secret") or volume["configMap"]
             is_secret = "secret" in volume
@@ -146,7 +153,7 @@ class Pod:
         fields = {f"metadata.labels['{name}']": value for name, value in labels}
         fields["status.podIP"] = self.host.address
         assert "envFrom" not in self.definition
-        variables = {}
+        variables = {"KUBERNETES_SERVICE_HOST": NODE_ADDRESS, "KUBERNETES_SERVICE_PORT": "6443"}
         for variable in self.definition.get("env", []):
             name, source = variable["name"], variable.get("valueFrom", {})
             if entry := source.get("configMapKeyRef"):
@@ -291,12 +298,16 @@ class Pods:
             self.live.pop(gone.name).close()
         for it in scheduled:
             if it["metadata"]["name"] not in self.live:
-                self.history.append(Pod(it, self.path))
+                self.history.append(Pod(it, self.path, self.token(it)))
                 self.live[it["metadata"]["name"]] = self.history[-1]
         self.connect()
         for it in scheduled:
             self.step(self.live[it["metadata"]["name"]], it, objects)
         self.readiness.append({name for name, it in self.live.items() if it.is_ready})
+
+    def token(self, pod: Json) -> str:
+        url = f"{self.url('serviceaccounts')}/{pod['spec']['serviceAccountName']}/token"
+        return str(self.plane.api.post(url, json={"spec": {}}).json()["status"]["token"])
 
     def step(self, pod: Pod, current: Json, objects: Objects) -> None:
         try:

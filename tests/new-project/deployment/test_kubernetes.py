@@ -233,6 +233,22 @@ def test_a_wrong_image_stops_no_member_and_a_wrong_option_only_one(release: Rele
     assert [it.exit_codes for it in old] == [[], [], [0]]
 
 
+def test_an_upgrade_and_a_rollback_repair_a_cluster_without_a_quorum(release: Release) -> None:
+    wrong = ["--namespace", release.namespace, *VALUES, "--set=member.configuration.idle=never"]
+    run("helm", "install", "ledger", "./chart", *wrong, cwd=release.project)
+    assert [release.result(f"ledger-{it}")[0] for it in range(3)] == [1, 1, 1]
+    release.upgrade("replicas=3")
+    release.await_members(3)
+    # As if a new version had ended on all members, after it had replaced them.
+    run("helm", "upgrade", "ledger", "./chart", *wrong, cwd=release.project)
+    release.kubectl("wait", "job/ledger-rollout-3", "--for=condition=Complete", "--timeout=120s")
+    assert release.member(0).is_ready and release.member(1).is_ready
+    release.kubectl("delete", "pod/ledger-0", "pod/ledger-1")
+    until(lambda: [bool(it.exit_codes) for it in release.of("member")] == [True] * 3)
+    release.helm("rollback", "ledger", 2)
+    release.await_members(3)
+
+
 def test_member_0_joins_after_the_loss_of_its_volume(release: Release) -> None:
     release.install(*GATEWAY)
     old = release.member(0)

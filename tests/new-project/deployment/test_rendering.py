@@ -81,6 +81,15 @@ def test_a_backup_gets_the_options_of_its_store(project: Path) -> None:
     assert container["envFrom"] == [{"secretRef": {"name": "aws"}}]
 
 
+def test_a_backup_has_no_limit_of_its_own_unless_the_values_give_one(project: Path) -> None:
+    def limits(*pairs: str) -> list[str]:
+        (container,) = templates(render(project, *ALL, *settings(*pairs)))[1]["spec"]["containers"]
+        return [it for it in container["args"] if "keep" in it]
+
+    assert limits() == [] and limits("backup.keepSnapshots=0") == ["--keep-snapshots=0"]
+    assert limits("backup.keep=all") == ["--property=coracle.cluster.backup.keep=all"]
+
+
 def test_the_page_has_valid_values(project: Path) -> None:
     page = (ROOT / "docs/operating/kubernetes.md").read_text()
     examples = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)

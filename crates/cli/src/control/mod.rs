@@ -6,6 +6,7 @@ pub(crate) mod keys;
 pub(crate) mod limits;
 pub(crate) mod member;
 pub(crate) mod remote;
+pub(crate) mod rollout;
 pub(crate) mod rules;
 pub(crate) mod skip;
 pub(crate) mod timers;

@@ -49,6 +49,11 @@ member:
   priorityClassName: ""
   serviceAccountName: ""
 
+# The job that lets an upgrade or a rollback replace pods that are not ready. It needs a Role, with
+# which it may read and delete the pods of members and backup. Its pod has the values of `resize`.
+rollout:
+  enabled: true
+
 # The jobs that add and remove members.
 resize:
   # How long each of seven attempts waits for new members to start and catch up.
@@ -88,14 +93,17 @@ gateway:
 # A pod that keeps a copy of log, snapshots and feed on a volume of its own.
 backup:
   enabled: false
-  # With 0, the copy keeps all snapshots and the whole log.
-  keepSnapshots: 3
+  # The period that the volume keeps restorable, such as 30d, or all. If it is empty, the last
+  # choice applies, and 7d on a new volume.
+  keep: ""
+  # How many snapshots the volume keeps, in place of a period. With 0, it keeps all.
+  keepSnapshots: null
   s3:
     # With s3://BUCKET/PREFIX, the pod also uploads its copy.
     to: ""
     endpoint: ""
     region: ""
-    # How long the store keeps backups, such as 30d.
+    # How long the store keeps backups, such as 30d, or all. The default is as for the volume.
     keep: ""
     # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a web identity, leave it
     # empty and set serviceAccountName.

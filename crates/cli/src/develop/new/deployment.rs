@@ -13,7 +13,7 @@ macro_rules! chart {
 }
 
 /// Pairs of path and content. They have no placeholders.
-const CHART: [(&str, &str); 14] = chart![
+const CHART: [(&str, &str); 15] = chart![
     "Chart.yaml",
     "alerts.yml",
     "values.schema.json",
@@ -28,6 +28,7 @@ const CHART: [(&str, &str); 14] = chart![
     "templates/monitoring.yaml",
     "templates/network-policy.yaml",
     "templates/resize.yaml",
+    "templates/rollout.yaml",
 ];
 
 /// The chart appends up to 23 characters to the name of a release, and a label has at most 63.

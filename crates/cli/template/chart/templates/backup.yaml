@@ -20,7 +20,7 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: 1
-  # With OrderedReady, no upgrade would replace a pod that is not ready.
+  # With OrderedReady, Kubernetes would never replace a pod that is not ready.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -48,8 +48,11 @@ spec:
             - --directory=/data/copy
             - --key-file=/etc/coracle-keys/backup.key
             - --monitor={{ include "coracle.listen" . }}:9880
-            {{- with $values.keepSnapshots }}
-            - --keep-snapshots={{ int . }}
+            {{- with $values.keep }}
+            - {{ print "--property=coracle.cluster.backup.keep=" . | quote }}
+            {{- end }}
+            {{- if not (kindIs "invalid" $values.keepSnapshots) }}
+            - --keep-snapshots={{ int $values.keepSnapshots }}
             {{- end }}
             {{- with .Values.member.configuration.cluster_id }}
             - --property=aeron.cluster.id={{ int . }}
