@@ -31,6 +31,7 @@ impl Service for Notes {
     /// The owner whose note the caller wants to read.
     type Query = String;
     type Answer = Answer;
+    const ADMITS_USERS: bool = true;
 
     fn execute(&mut self, context: &mut Context<'_, Self>, text: String) -> Answer {
         let owner = context.principal().to_owned();

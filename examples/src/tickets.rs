@@ -152,6 +152,7 @@ impl Service for Shop {
     type Command = Command;
     type Query = Query;
     type Answer = Result<Reply, Refusal>;
+    const ADMITS_USERS: bool = true;
 
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Self::Answer {
         let caller = context.principal().to_owned();

@@ -19,7 +19,6 @@ pub struct Ledger {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub struct Transfer {
     pub from: String,
     pub to: String,
@@ -27,7 +26,6 @@ pub struct Transfer {
 }
 
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Command {
     Deposit(String, u64),
     Withdraw(String, u64),
@@ -36,7 +34,6 @@ pub enum Command {
 }
 
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Query {
     Balance(String),
 }
@@ -69,7 +66,7 @@ impl Service for Ledger {
     }
 
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Self::Answer {
-        let answer = match command {
+        match command {
             Command::Deposit(account, amount) => self.deposit(&account, amount),
             Command::Withdraw(account, amount) => self.withdraw(&account, amount),
             Command::Transfer(transfer) => self.transfer(context, transfer),
@@ -79,8 +76,7 @@ impl Service for Ledger {
                 self.due.set(self.last_id, context.time() + 1000 * i64::from(in_seconds));
                 Ok(self.last_id)
             }
-        };
-        answer.inspect_err(|_| context.undo())
+        }
     }
 
     fn query(&self, _: &QueryContext<'_>, Query::Balance(account): Query) -> Self::Answer {

@@ -1,5 +1,6 @@
 """Requests, callers, health and draining."""
 
+import json
 import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -76,6 +77,19 @@ def test_tokens_name_callers_and_change_without_a_restart(lab: Lab) -> None:
     write_tokens(lab, "x")
     until(lambda: "line 1: a token needs" in lab.log("gateway"))
     assert "failed_reloads_total 1" in http.get(f"{url}/metrics", headers=bearer("bob")).text
+
+
+def test_an_unknown_field_and_a_user_who_is_not_admitted_are_refused(lab: Lab) -> None:
+    lab.cluster("market")
+    write_tokens(lab, "ann", "user:bob")
+    url = lab.gateway("--token-file=tokens")
+    refusal = http.post(f"{url}/request", json={**ORDER, "limt": 1}, headers=bearer("ann"))
+    assert refusal.status_code == 400 and "unknown field limt" in refusal.text
+    for path, body in [("request", json.dumps(ORDER)), ("query", "null")]:
+        refusal = http.post(f"{url}/{path}", content=body, headers=bearer("user:bob"))
+        assert refusal.status_code == 403 and "ADMITS_USERS" in refusal.text
+    assert http.get(f"{url}/feed", headers=bearer("user:bob")).status_code == 403
+    assert http.post(f"{url}/query", content="null", headers=bearer("ann")).json()["orders"] == 0
 
 
 def test_certificates_name_callers_and_change_without_a_restart(lab: Lab) -> None:

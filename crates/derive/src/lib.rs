@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod disk_key;
+mod parts;
 mod reader;
 mod schema;
 mod shape;
@@ -46,6 +47,7 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
     };
     let mut generics = input.generics.clone();
     let (mut names, mut stored, mut rebuilt) = (Vec::new(), Vec::new(), Vec::new());
+    let mut unstored = Vec::new();
     for (field, member) in body.fields.iter().zip(body.fields.members()) {
         let (mut name, mut rebuild) = (quote!(#member).to_string(), None::<ExprPath>);
         for attribute in field.attrs.iter().filter(|it| it.path().is_ident("state")) {
@@ -58,17 +60,19 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
                 Ok(())
             })?;
         }
+        let access = quote_spanned! { field.ty.span() => ::coracle::typed::Field {
+            name: #name,
+            get: |state| &state.#member,
+            get_mut: |state| &mut state.#member,
+        }};
         if let Some(rebuild) = rebuild {
+            unstored.push(access);
             let check = check_data(field);
             rebuilt.push(quote!(#check self.#member = #rebuild(self);));
         } else if names.contains(&name) {
             return Err(Error::new(field.span(), format!("two fields have the name {name}")));
         } else {
-            stored.push(quote_spanned! { field.ty.span() => ::coracle::typed::Field {
-                name: #name,
-                get: |state| &state.#member,
-                get_mut: |state| &mut state.#member,
-            }});
+            stored.push(access);
             names.push(name);
             // So a parameter can stand for any kind of table.
             let ty = &field.ty;
@@ -82,7 +86,12 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
     Ok(quote! {
         impl #parameters ::coracle::typed::State for #name #arguments #bounds {
             const FIELDS: &'static [::coracle::typed::Field<Self>] = &[#(#stored),*];
+            const REBUILT: &'static [::coracle::typed::Field<Self>] = &[#(#unstored),*];
             fn rebuild_fields(&mut self) { #(#rebuilt)* }
+            fn implements_reports() -> ::core::primitive::bool {
+                use ::coracle::typed::derived::Fallback as _;
+                <::coracle::typed::derived::Any<Self>>::has_reports()
+            }
             fn json_schema_of_events(
                 types: &mut ::coracle::typed::derived::Types,
             ) -> ::core::option::Option<::coracle::typed::derived::Schema> {
@@ -143,7 +152,8 @@ fn functions(input: &DeriveInput) -> TokenStream {
     }
     let (comparison, variants) = (walks::comparison(&shape), walks::untagged_variants(&shape));
     let (plainness, copy) = (walks::plainness(&shape), walks::copy(&shape));
-    quote!(#reader #schema #comparison #variants #plainness #copy)
+    let parts = parts::function(&shape);
+    quote!(#reader #schema #comparison #variants #plainness #copy #parts)
 }
 
 fn check_data(Field { ty, .. }: &Field) -> TokenStream {

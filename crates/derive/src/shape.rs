@@ -177,6 +177,11 @@ impl Names {
         Self { all, is_symmetric }
     }
 
+    /// The names that serde reads.
+    pub(crate) fn read(&self) -> &[String] {
+        &self.all[usize::from(!self.is_symmetric)..]
+    }
+
     /// Whether serde reads each written name as the field or variant that wrote it.
     pub(crate) fn are_distinct<'a>(all: impl Iterator<Item = &'a Self>) -> bool {
         let mut seen = std::collections::BTreeSet::new();

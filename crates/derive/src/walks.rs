@@ -20,7 +20,12 @@ pub(crate) fn comparison(shape: &Shape<'_>) -> TokenStream {
                 quote!()
             }
         });
-        quote!((#one, #other) => true #(#tests)*,)
+        let whole = variant
+            .fields
+            .iter()
+            .any(|it| it.is_trusted)
+            .then(|| quote!(&&<::coracle::typed::derived::Any<Self>>::is_same(__one, __other)));
+        quote!((#one, #other) => true #(#tests)* #whole,)
     });
     quote! {
         fn is_same_value(__one: &Self, __other: &Self) -> ::core::primitive::bool {
@@ -148,7 +153,10 @@ fn is_plain(
 }
 
 /// A pattern for a variant, and the names that it gives the fields.
-fn bind(Variant { path, fields, .. }: &Variant<'_>, prefix: &str) -> (TokenStream, Vec<Ident>) {
+pub(crate) fn bind(
+    Variant { path, fields, .. }: &Variant<'_>,
+    prefix: &str,
+) -> (TokenStream, Vec<Ident>) {
     let values: Vec<_> = (0..fields.len()).map(|it| format_ident!("__{prefix}{it}")).collect();
     let members = fields.iter().map(|it| &it.member);
     (quote!(#path { #(#members: #values),* }), values)

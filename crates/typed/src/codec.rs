@@ -1,7 +1,7 @@
 //! The bytes of commands, queries, answers and reports (docs/internals/typed.md).
 
 use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny};
 use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL};
 
 use crate::state::derived::Place;
@@ -62,6 +62,10 @@ pub enum Refusal {
     Failed,
     #[error("the command would take the tables beyond their quota, and has changed nothing")]
     QuotaExceeded,
+    #[error("the service admits no end users: set Service::ADMITS_USERS, and raise RULES")]
+    Forbidden,
+    #[error("the request has a field that the rules in force lack")]
+    UnknownField,
 }
 
 impl Refusal {
@@ -75,7 +79,23 @@ impl Refusal {
             Self::Unencodable => b"error: unencodable",
             Self::Failed => b"error: failed",
             Self::QuotaExceeded => b"error: quota exceeded",
+            Self::Forbidden => b"error: forbidden",
+            Self::UnknownField => b"error: unknown field ",
         }
+    }
+
+    /// The path of the field, such as `Order.legs[1].limt`, if the answer is
+    /// [`Refusal::UnknownField`].
+    #[must_use]
+    pub fn unknown_field(answer: &[u8]) -> Option<&str> {
+        str::from_utf8(answer.strip_prefix(Self::UnknownField.bytes())?).ok()
+    }
+
+    /// Completes what a request has written from `start` on. The path of an unknown field is
+    /// already there.
+    pub(crate) fn write(self, answer: &mut Vec<u8>, start: usize) {
+        let end = if self == Self::UnknownField { start } else { answer.len() };
+        answer.splice(start..end, self.bytes().iter().copied());
     }
 
     /// The refusal that an answer consists of, if any.
@@ -89,8 +109,10 @@ impl Refusal {
             Self::Unencodable,
             Self::Failed,
             Self::QuotaExceeded,
+            Self::Forbidden,
         ];
-        all.into_iter().find(|it| it.bytes() == answer)
+        let unknown_field = || Self::unknown_field(answer).map(|_| Self::UnknownField);
+        all.into_iter().find(|it| it.bytes() == answer).or_else(unknown_field)
     }
 }
 
@@ -149,6 +171,16 @@ pub(crate) fn decode_request<T: DeserializeOwned>(
     rmp_serde::from_slice(body).map_err(|error| error.to_string())
 }
 
+/// Passes over a message again that [`decode_request`] has accepted.
+pub(crate) fn reread<'a>(message: &'a [u8], seed: impl DeserializeSeed<'a>) {
+    if let [BINARY | COMPACT, body @ ..] = message {
+        let _ = seed.deserialize(&mut rmp_serde::Deserializer::from_read_ref(body));
+    } else {
+        let text = without_byte_order_mark(message);
+        let _ = seed.deserialize(&mut serde_json::Deserializer::from_slice(text));
+    }
+}
+
 /// A pass of its own, because the library does not count the depth of enums.
 #[cold]
 fn check_depth(body: &[u8]) -> Result<IgnoredAny, String> {
@@ -175,7 +207,7 @@ pub(crate) fn explain<T: DeserializeOwned>(message: &[u8], is_exact: bool) -> Op
 }
 
 /// Cuts the middle, because the field comes first, and what was expected comes last.
-fn shorten(mut text: String, length: usize) -> String {
+pub(crate) fn shorten(mut text: String, length: usize) -> String {
     let mut starts = text.char_indices().map(|it| it.0);
     if let (Some(from), Some(to)) = (starts.nth(length), starts.nth_back(length)) {
         text.replace_range(from..to, "...");

@@ -31,6 +31,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) draws: Draws<'a>,
     /// From format 4 on, floats in JSON are exact, and events must be readable.
     pub(crate) is_exact: bool,
+    /// Whether an unknown field is refused.
+    pub(crate) is_strict: bool,
 }
 
 /// What handlers have done through their contexts.
@@ -40,6 +42,7 @@ pub(crate) struct Effects {
     pub(crate) bytes: Vec<u8>,
     pub(crate) event_ends: Vec<usize>,
     pub(crate) wants_undo: bool,
+    pub(crate) has_answered_err: bool,
     /// Whether the present secret has been used. This is no part of the state.
     pub(crate) has_drawn: bool,
     /// What `report` has returned since the checkpoint.
@@ -65,6 +68,10 @@ impl Effects {
 impl<'a, S> Context<'a, S> {
     pub(crate) const fn new(scope: Scope<'a>) -> Self {
         Self { scope, service: PhantomData }
+    }
+
+    pub(crate) fn note_answer<A: Data>(&mut self, answer: &A) {
+        self.scope.effects.has_answered_err = A::IS_ERR.is_some_and(|is_err| is_err(answer));
     }
 
     /// The time stamp of the event in the log, in milliseconds since 1970.
@@ -106,7 +113,8 @@ impl<'a, S> Context<'a, S> {
     }
 
     /// Undoes all that this handler does to the state, the timers, the events and the reports, once
-    /// it has returned. Its answer is sent all the same (docs/services/transactions.md).
+    /// it has returned. Its answer is sent all the same. An answer that is an `Err` needs no such
+    /// call (docs/services/transactions.md).
     pub const fn undo(&mut self) {
         self.scope.effects.wants_undo = true;
     }

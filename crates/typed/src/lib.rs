@@ -15,6 +15,7 @@ mod state;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod unknown_fields;
 mod versions;
 
 // The derived code names `::coracle::typed`.

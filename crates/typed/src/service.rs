@@ -1,10 +1,17 @@
 //! The traits that users implement.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use cluster_service::OutboxLimits;
 
 use crate::{Codec, Context, Data, Previous, QueryContext, State};
+
+thread_local! {
+    /// Set by the default of [`Service::may_receive`]. Rust has no other way to tell it from a
+    /// service's own method.
+    static IS_DEFAULT: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The rules of a replicated service (docs/services/typed.md).
 ///
@@ -31,8 +38,17 @@ pub trait Service: State {
     /// program. By default only members with the same executable file do.
     const BUILD: Option<&'static str> = None;
 
-    /// Executes a command. A panic undoes it, and so does [`Context::undo`]. An answer that is an
-    /// error does not.
+    /// Whether a command keeps its changes if its answer is the `Err` of a `Result`. By default it
+    /// is undone. If `Err` has kept changes so far, the next version has to set this
+    /// (docs/services/transactions.md). A change takes effect only with higher `RULES`.
+    const ERR_KEEPS_CHANGES: Option<bool> = None;
+
+    /// Whether end users, whose principals begin with `user:`, may send commands and queries, and
+    /// read the feed (docs/operating/users.md). A change takes effect only with higher `RULES`.
+    const ADMITS_USERS: bool = false;
+
+    /// Executes a command. An answer that is an `Err` undoes it, and so do a panic and
+    /// [`Context::undo`].
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Self::Command) -> Self::Answer;
 
     /// Answers a query. It sees every command that was answered before it was sent.
@@ -69,11 +85,24 @@ pub trait Service: State {
         false
     }
 
-    /// Whether a client may take and acknowledge the [reports](Reports) of a recipient.
+    /// Whether a client may take and acknowledge the [reports](Reports) of a recipient. A service
+    /// with reports has to implement this. It is part of the rules.
     fn may_receive(&self, principal: &str, recipient: i64) -> bool {
         let _ = (principal, recipient);
-        true
+        IS_DEFAULT.set(true);
+        false
     }
+}
+
+/// The result of [`Service::may_receive`]; `None` if the service does not implement it.
+pub(crate) fn ask_may_receive(
+    service: &impl Service,
+    principal: &str,
+    recipient: i64,
+) -> Option<bool> {
+    IS_DEFAULT.set(false);
+    let result = service.may_receive(principal, recipient);
+    (!IS_DEFAULT.get()).then_some(result)
 }
 
 /// What a service does when one of its [`Timers<K>`](crate::Timers) is due.

@@ -6,12 +6,13 @@ use cluster_service::managed::ReleaseState;
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, FeedPlace, Query};
 use wire::cluster::private_events::{PrivateEvent, Reader};
-use wire::cluster::rules::{FINGERPRINTS_FORMAT, Limit, SECRET_PARTS, Signal};
+use wire::cluster::rules::{FORMAT, Limit, SECRET_PARTS, Signal};
 use wire::numbered::envelope::is_gateway;
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
-use crate::{Codec, Data, Events, Reports, Service, Typed, decode, encode_request};
+use crate::runner::choices::{Declared, is_user};
+use crate::{Codec, Data, Events, Refusal, Reports, Service, Typed, decode, encode_request};
 
 const SESSION: i64 = 1;
 
@@ -27,12 +28,11 @@ pub struct TestService<S> {
 
 impl<S: Service> Default for TestService<S> {
     fn default() -> Self {
-        let mut this =
-            Self { cluster: TestCluster::new(Typed::default()), number: 0, taken_count: 0 };
-        this.signal(Signal::Format(FINGERPRINTS_FORMAT));
-        this.signal(Signal::Begin(S::RULES));
+        let mut this = Self { cluster: TestCluster::new(program()), number: 0, taken_count: 0 };
+        this.signal(Signal::Format(FORMAT));
+        this.signal(Signal::BeginWith(S::RULES, Declared::of::<S>().choices()));
         this.log_constants();
-        (0..SECRET_PARTS as u64).for_each(|part| this.cluster.service.add_to_secret(part));
+        (0..SECRET_PARTS as u64).for_each(|part| this.signal(Signal::Secret(part)));
         this.cluster.open(SESSION);
         this.cluster.message(SESSION, &OpenEpoch { client: 1, current: 0 }.encode());
         this
@@ -143,9 +143,12 @@ impl<S: Service> TestService<S> {
     #[must_use]
     pub fn upgrade<New: Service>(mut self) -> TestService<New> {
         let mut new = self.restarted(false);
-        new.signal(Signal::Switch(New::RULES));
-        if let Some(cause) = new.release_state().refusal {
-            panic!("the switch is refused: {cause}");
+        let choices = Declared::of::<New>().choices();
+        for signal in [Signal::Rehearse(New::RULES), Signal::SwitchWith(New::RULES, choices)] {
+            new.signal(signal);
+            if let Some(cause) = new.release_state().refusal {
+                panic!("the switch is refused: {cause}");
+            }
         }
         new.log_constants();
         new
@@ -161,7 +164,7 @@ impl<S: Service> TestService<S> {
     }
 
     fn restarted<New: Service>(&mut self, is_shutdown: bool) -> TestService<New> {
-        let (old, mut service) = (&mut self.cluster, Typed::default());
+        let (old, mut service) = (&mut self.cluster, program());
         if let (Some(managed), true) = (service.as_managed(), is_shutdown) {
             managed.on_shutdown_snapshot(old.position().0);
         }
@@ -187,7 +190,7 @@ impl<S: Service> TestService<S> {
 
     /// Does what the leader's consensus module does.
     fn log_constants(&mut self) {
-        for (limit, state) in Limit::ALL.into_iter().zip(self.release_state().limits) {
+        for (limit, state) in Limit::KNOWN.iter().copied().zip(self.release_state().limits) {
             self.signal(Signal::Constant(limit, state.constant));
         }
     }
@@ -196,6 +199,12 @@ impl<S: Service> TestService<S> {
         self.cluster.timers.insert(signal.id(), 0);
         self.advance(Duration::ZERO);
     }
+}
+
+fn program<S: Service>() -> Typed<S> {
+    let mut service = Typed::default();
+    service.as_managed().into_iter().for_each(|it| it.propagate_panics());
+    service
 }
 
 fn encoded(value: &impl Data) -> Vec<u8> {
@@ -211,10 +220,14 @@ pub fn events_for<'a, S: Service + Events>(
 ) -> Vec<S::Event> {
     let sees_all = is_gateway(principal.as_bytes()) || state.may_read_all_events(principal);
     let reader = if sees_all { Reader::All } else { Reader::Named(principal.into()) };
-    let events = events.into_iter().filter(|_| state.may_read_feed(principal));
+    let is_admitted = S::ADMITS_USERS || !is_user(principal.as_bytes());
+    let events = events.into_iter().filter(|_| is_admitted && state.may_read_feed(principal));
     events.filter_map(|event| reader.view(event)).map(decoded).collect()
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {
-    decode(bytes).unwrap_or_else(|cause| panic!("{}: {cause}", bytes.escape_ascii()))
+    decode(bytes).unwrap_or_else(|cause| {
+        let cause = Refusal::of_answer(bytes).map_or(cause, |it| it.to_string());
+        panic!("{}: {cause}", bytes.escape_ascii())
+    })
 }

@@ -7,6 +7,7 @@ use std::any::Any;
 use std::marker::PhantomData;
 
 use crate::Service;
+use crate::runner::choices::Declared;
 use crate::runner::conversion::path_in;
 use crate::runner::rules::Rules;
 
@@ -19,6 +20,7 @@ pub(crate) struct Version {
     pub(crate) migration: Migration,
     /// See [`Service::DROPPED`].
     pub(crate) dropped_in_pause: &'static [&'static str],
+    pub(crate) declared: Declared,
 }
 
 #[derive(Default)]
@@ -35,7 +37,8 @@ pub(crate) fn versions_of<S: Service>() -> Vec<Version> {
     let (mut versions, migration) =
         previous.map(|it| (it.versions, it.migration)).unwrap_or_default();
     let new = || Box::new(S::default()) as Box<dyn Rules>;
-    versions.push(Version { number: S::RULES, new, migration, dropped_in_pause: S::DROPPED });
+    let (dropped_in_pause, declared) = (S::DROPPED, Declared::of::<S>());
+    versions.push(Version { number: S::RULES, new, migration, dropped_in_pause, declared });
     versions
 }
 

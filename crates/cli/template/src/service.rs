@@ -15,7 +15,6 @@ pub struct Ledger {
 
 /// What changes the state. Each has an account and an amount.
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Command {
     /// Adds money.
     Deposit(String, u64),
@@ -25,7 +24,6 @@ pub enum Command {
 
 /// What reads the state.
 #[derive(Debug, Serialize, Deserialize, Data)]
-#[serde(deny_unknown_fields)]
 pub enum Query {
     /// The balance of an account.
     Balance(String),
@@ -48,9 +46,9 @@ impl Service for Ledger {
     /// Raise this when an edit changes the state's types, or what a command does.
     const RULES: u32 = 1;
 
-    /// A command takes effect wholly or not at all: a refusal undoes it here, and so does a panic.
-    fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Self::Answer {
-        self.apply(command).inspect_err(|_| context.undo())
+    /// A command takes effect wholly or not at all: an `Err` undoes it, and so does a panic.
+    fn execute(&mut self, _: &mut Context<'_, Self>, command: Command) -> Self::Answer {
+        self.apply(command)
     }
 
     fn query(&self, _: &QueryContext<'_>, Query::Balance(account): Query) -> Self::Answer {

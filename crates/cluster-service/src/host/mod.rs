@@ -280,6 +280,7 @@ impl Host {
 
     fn report_rules(&mut self) {
         if let (Some(service), None) = (self.service.as_managed(), &self.failure) {
+            self.failures.errors.extend(service.take_warning());
             managed::report(service, self.event.position, &mut self.requests);
         }
     }

@@ -87,6 +87,11 @@ impl Host {
         let (state, position) = (self.state(), self.event.position);
         self.gate.on_start(self.has_snapshot.then_some(position), state);
         self.follow_gate();
+        if self.gate.build() != 0
+            && let Some(cause) = self.managed().and_then(|it| it.objection_to_release())
+        {
+            self.failure.get_or_insert(cause);
+        }
         let Some(record) = self.loaded.filter(|_| self.compares(state)) else { return };
         let is_other_build = record.build != self.gate.build();
         let may_differ = self.managed().map_or(is_other_build, |it| it.is_converted());

@@ -8,8 +8,8 @@ use std::path::Path;
 use runtime::event_log::printable;
 use runtime::files::Files;
 use wire::cluster::rules::{
-    LimitState, RANDOM_FORMAT, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport, SKIPPED_MAX,
-    SecretReport,
+    Choices, LimitState, RANDOM_FORMAT, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport,
+    SKIPPED_MAX, SecretReport,
 };
 use wire::position::Position;
 
@@ -68,6 +68,14 @@ pub trait Managed {
     fn is_converted(&self) -> bool {
         false
     }
+    /// Why the conversion may not begin a new release. A replay of an old log passes over this.
+    fn objection_to_release(&self) -> Option<String> {
+        None
+    }
+    /// What an operator should know about the rules in force, once.
+    fn take_warning(&mut self) -> Option<String> {
+        None
+    }
     /// After a failure: whether the log or the snapshot needs rules that the program no longer has.
     /// A later snapshot may not need them.
     fn lacks_earlier_rules(&self) -> bool {
@@ -122,6 +130,8 @@ pub struct ReleaseState {
     pub attempt_position: i64,
     /// The rules to which that was to lead.
     pub attempt_rules: u32,
+    /// What the program chooses for these rules.
+    pub attempt_choices: Choices,
     /// Why it has failed.
     pub refusal: Option<String>,
     /// The log alone does not lead beyond this position, so a later snapshot is needed; 0 for none.
@@ -215,6 +225,7 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         attempt_position: state.attempt_position,
         gap_position: state.gap_position,
         attempt_rules: state.attempt_rules.cast_signed(),
+        attempt_choices: state.attempt_choices.bits(),
         format: service.format().cast_signed(),
         member_id: -1,
         cluster_id: -1,

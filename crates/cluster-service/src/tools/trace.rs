@@ -103,6 +103,12 @@ impl LogEvent {
                     format!("the leader proposes rules {rules} as the first")
                 }
                 Some(Signal::Switch(rules)) => format!("an operator switches to rules {rules}"),
+                Some(Signal::BeginWith(rules, choices)) => {
+                    format!("the leader proposes rules {rules} as the first, with {choices:?}")
+                }
+                Some(Signal::SwitchWith(rules, choices)) => {
+                    format!("an operator switches to rules {rules}, with {choices:?}")
+                }
                 Some(Signal::Skipped(position)) => format!("the leader has skipped {position}"),
                 Some(Signal::Rehearse(rules)) => {
                     format!("the switch to rules {rules} is rehearsed")

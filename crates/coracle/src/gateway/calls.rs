@@ -214,6 +214,11 @@ impl Shared {
             Refusal::KeysFull => return Err(Box::pin(self.keys_full(call)).await),
             _ if !call.is_typed => return Ok(answer),
             Refusal::Invalid => return Err(Box::pin(self.invalid(call)).await),
+            Refusal::UnknownField => {
+                let text = String::from_utf8_lossy(&answer);
+                return Err(Problem::new(400, text.trim_start_matches("error: ").to_string()));
+            }
+            Refusal::Forbidden => 403,
             Refusal::QuotaExceeded => 507,
             _ => 500,
         };

@@ -128,6 +128,7 @@ impl Server {
 
     fn rules(&mut self) -> Result<RulesState, String> {
         let service = self.replayer.managed().ok_or("the service is not typed")?;
+        service.objection_to_release().map_or(Ok(()), Err)?;
         let (in_force, newest) = (service.rules(), service.newest_rules());
         Ok(RulesState { in_force, newest, is_converted: service.is_converted() })
     }

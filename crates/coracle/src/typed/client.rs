@@ -24,6 +24,8 @@ pub enum ClientError {
     Connection(#[from] ConnectionError),
     #[error(transparent)]
     Refused(#[from] Refusal),
+    #[error("the rules in force have no field {path}")]
+    UnknownField { path: String },
     #[error("the request was not sent: {0}")]
     Encode(String),
     #[error("the service has sent something of another type: {0}")]
@@ -227,7 +229,10 @@ fn decode_rows<K: Data, V: Data>(rows: Vec<String>) -> Result<Vec<(K, V)>> {
 }
 
 fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
-    let refusal = || Refusal::of_answer(bytes).map(ClientError::Refused);
+    let refusal = || match Refusal::unknown_field(bytes) {
+        Some(path) => Some(ClientError::UnknownField { path: path.into() }),
+        None => Refusal::of_answer(bytes).map(ClientError::Refused),
+    };
     typed::decode(bytes).map_err(|cause| refusal().unwrap_or(ClientError::Decode(cause)))
 }
 

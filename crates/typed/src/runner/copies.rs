@@ -92,7 +92,7 @@ impl Runner {
         let is_allowed = query.is_of_operator()
             || is_privileged(query.principal())
             || str::from_utf8(query.principal()).is_ok_and(|it| self.service.shows_table(it, name));
-        if !is_allowed {
+        if !is_allowed || !self.admits(|| query.principal()) {
             return Err(QueryError::Refused(NOT_ALLOWED.to_string()));
         }
         let names: Vec<_> = self.service.fields().iter().map(|it| it.0).collect();

@@ -1,15 +1,14 @@
 //! Executes the events of the log: commands, timers and signals.
 
-use cluster_service::managed::Managed as _;
 use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
-use wire::cluster::rules::Signal;
+use wire::cluster::rules::{Choices, Signal};
 use wire::counters::table::service::REFUSALS;
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
 use super::transaction::Handler;
-use crate::Refusal;
+use crate::Refusal::{self, Forbidden, Invalid, QuotaExceeded, UnknownField};
 use crate::context::{principal_of, time_of};
 
 impl Runner {
@@ -24,7 +23,8 @@ impl Runner {
         if let Some(Acknowledgement { recipient, .. }) = Acknowledgement::decode(message) {
             if has_rules {
                 let admits = self.guard(cluster, (0, None), |this, cluster| {
-                    this.service.admits(principal_of(cluster, session), recipient)
+                    let result = this.service.admits(principal_of(cluster, session), recipient);
+                    result.unwrap_or_else(|| this.head.choices.is_none())
                 });
                 self.outbox.on_message_if(cluster, session, message, |_, _| admits == Ok(true));
             }
@@ -34,16 +34,18 @@ impl Runner {
             Admission::Execute { header, payload } if has_rules => {
                 self.answer.clear();
                 let result = self.execute(cluster, session, payload);
-                // Later rules may know the command, and a quota may get room. A skipped one keeps
+                // Later rules may accept the command, and a quota may get room. A skipped one keeps
                 // its key, because its repetition would end the members again. So does a failed
                 // one, because its caller relies on that it has had no effect.
-                if matches!(result, Err(Refusal::Invalid | Refusal::QuotaExceeded)) {
+                if let Err(Invalid | UnknownField | Forbidden | QuotaExceeded) = result {
                     self.answers.forget_key();
                 }
                 cluster.add_to_counter(REFUSALS, usize::from(result.is_err()));
                 self.set_alarm(cluster);
-                self.answers
-                    .answer(header, result.map_or_else(|it| it.bytes(), |()| &self.answer[..]))
+                if let Err(refusal) = result {
+                    refusal.write(&mut self.answer, 0);
+                }
+                self.answers.answer(header, &self.answer)
             }
             Admission::Reply(answer) => answer,
             _ => return,
@@ -60,7 +62,9 @@ impl Runner {
         command: &[u8],
     ) -> Result<(), Refusal> {
         let principal = || self.answers.caller().or_else(|| cluster.principal(session));
-        if self.is_about_timers(command, || principal().unwrap_or_default()) {
+        if !self.admits(|| principal().unwrap_or_default()) {
+            return Err(Forbidden);
+        } else if self.is_about_timers(command, || principal().unwrap_or_default()) {
             self.retry_failed_timers(time_of(cluster));
             return Ok(());
         }
@@ -97,8 +101,29 @@ impl Runner {
     /// The leader's proposal reaches the log, so each later program knows how that began.
     pub(super) fn on_new_term(&self, cluster: &mut Cluster<'_>) {
         if self.head.rules == 0 {
-            cluster.schedule_timer(TimerId(Signal::Begin(self.newest_rules()).id()), 0);
+            cluster.schedule_timer(self.own_beginning(), 0);
         }
+    }
+
+    fn own_beginning(&self) -> TimerId {
+        let newest = self.newest_version();
+        TimerId(Signal::BeginWith(newest.number, newest.declared.choices()).id())
+    }
+
+    fn on_begin(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        rules: u32,
+        choices: Choices,
+    ) -> Result<(), String> {
+        cluster.cancel_timer(self.own_beginning());
+        // A program without formats ignores every signal before this one, and has to end.
+        if self.head.is_activated() {
+            cluster.schedule_timer(TimerId(Signal::Format(self.head.format).id()), 0);
+        }
+        self.log_choices(0, choices);
+        self.begin(rules)?;
+        self.check_receivers().map(|()| self.service.rebuild())
     }
 
     pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
@@ -111,19 +136,18 @@ impl Runner {
             (Some(Signal::Secret(part)), _) if self.head.has_random() => {
                 return self.add_to_secret(part);
             }
-            (Some(Signal::Begin(rules)), 0) => {
-                cluster.cancel_timer(TimerId(Signal::Begin(self.newest_rules()).id()));
-                // A program without formats ignores every signal before this one, and has to end.
-                if self.head.is_activated() {
-                    cluster.schedule_timer(TimerId(Signal::Format(self.head.format).id()), 0);
-                }
-                self.begin(rules).map(|()| self.service.rebuild())
-            }
+            (Some(Signal::Begin(rules)), 0) => self.on_begin(cluster, rules, Choices::default()),
+            (Some(Signal::BeginWith(rules, choices)), 0) => self.on_begin(cluster, rules, choices),
             (_, 0) => return,
             (Some(Signal::Rehearse(rules)), _) => {
                 return self.rehearse(cluster.position().0, rules);
             }
-            (Some(Signal::Switch(rules)), it) if rules > it => self.on_switch(cluster, rules),
+            (Some(Signal::Switch(rules)), it) if rules > it => {
+                self.on_switch(cluster, rules, Choices::default())
+            }
+            (Some(Signal::SwitchWith(rules, choices)), it) if rules > it => {
+                self.on_switch(cluster, rules, choices)
+            }
             (Some(Signal::Skipped(position)), _) => self.confirm(position),
             (Some(Signal::Alarm), _) => {
                 self.on_alarm(cluster);
@@ -140,7 +164,7 @@ impl Runner {
         self.make_room();
     }
 
-    pub(super) fn add_to_secret(&mut self, part: u64) {
+    fn add_to_secret(&mut self, part: u64) {
         // A handler that is repeated has to draw the same values.
         self.run.end();
         self.head.secret.add(part);

@@ -6,6 +6,7 @@ use cluster_service::StateHasher;
 use serde::{Deserialize, Serialize};
 use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT, RANDOM_FORMAT};
 
+use super::choices::LoggedChoices;
 use super::limits::LoggedLimit;
 use super::timers::Rounds;
 use crate::Data;
@@ -43,6 +44,9 @@ pub(super) struct Head {
     /// From format 8 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) secret: Secret,
+    /// `None` while the rules in force are a version that began before format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) choices: Option<LoggedChoices>,
 }
 
 impl Data for Head {}

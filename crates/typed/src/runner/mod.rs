@@ -1,6 +1,7 @@
 //! [`Typed`]: runs a [`Service`] as a `ClusteredService`.
 
 mod background;
+pub(crate) mod choices;
 pub(crate) mod conversion;
 mod copies;
 mod describe;
@@ -31,7 +32,7 @@ use wire::numbered::envelope::{KEY_WAIT, is_member};
 
 use crate::context::Effects;
 use crate::versions::{Version, versions_of};
-use crate::{Options, Service};
+use crate::{Options, Refusal, Service};
 use background::Unwritten;
 use copies::Copies;
 use disk::Disk;
@@ -66,6 +67,9 @@ struct Runner {
     options: Options,
     /// For the tables in memory and on disk; `None` if neither has one.
     quotas: Option<[u64; 2]>,
+    /// Whether the rules in force can answer `Err`, and undo such a command.
+    undoes_err: bool,
+    warning: Option<String>,
     disk: Disk,
     /// The rest of a snapshot that is written between events.
     unwritten: VecDeque<Unwritten>,
@@ -124,11 +128,6 @@ impl<S: Service> Typed<S> {
     pub const fn outbox(&self) -> &Outbox {
         &self.runner.outbox
     }
-
-    /// Works in any format, unlike the signal.
-    pub(crate) fn add_to_secret(&mut self, part: u64) {
-        self.runner.add_to_secret(part);
-    }
 }
 
 /// Whether this principal has every right: a member, or any client of a cluster without keys.
@@ -149,7 +148,10 @@ impl<S: Service> ClusteredService for Typed<S> {
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
         let start = answer.len();
         let Runner { service, head, .. } = &self.runner;
-        if self.runner.is_about_timers(query.message(), || query.principal()) {
+        let decoding = (head.is_activated(), head.choices.is_some());
+        if !self.runner.admits(|| query.principal()) {
+            Refusal::Forbidden.write(answer, start);
+        } else if self.runner.is_about_timers(query.message(), || query.principal()) {
             self.runner.list_failed_timers(answer);
         } else if query.message() == KEY_WAIT {
             let wait = self.runner.answers.key_wait(query.principal());
@@ -158,9 +160,8 @@ impl<S: Service> ClusteredService for Typed<S> {
             answer.extend(service.types(self.runner.options.event_codec).bytes());
         } else if let Some(text) = service.explanation(query.message(), head.is_activated()) {
             answer.extend(text.bytes());
-        } else if let Err(it) = service.on_query(query, head.is_activated(), answer) {
-            answer.truncate(start);
-            answer.extend(it.bytes());
+        } else if let Err(it) = service.on_query(query, decoding, answer) {
+            it.write(answer, start);
         }
         Ok(())
     }
@@ -198,7 +199,8 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
-        match self.runner.open_maps().and_then(|()| self.runner.check_pause()) {
+        let result = self.runner.open_maps().and_then(|()| self.runner.check_pause());
+        match result.and_then(|()| self.runner.check_receivers()) {
             Ok(()) => self.runner.service.rebuild(),
             Err(cause) => cluster.fail(cause),
         }
@@ -218,7 +220,8 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn may_read_feed(&self, principal: &[u8]) -> bool {
-        self.runner.service.shows_feed(str::from_utf8(principal).unwrap_or_default())
+        self.runner.admits(|| principal)
+            && self.runner.service.shows_feed(str::from_utf8(principal).unwrap_or_default())
     }
 
     fn accepts_batches(&self) -> bool {
@@ -251,6 +254,8 @@ impl Runner {
             tables: Vec::new(),
             options: Options::default(),
             quotas: None,
+            undoes_err: false,
+            warning: None,
             disk: Disk::default(),
             unwritten: VecDeque::new(),
             has_failed_in_background: false,
@@ -326,6 +331,14 @@ impl Managed for Runner {
 
     fn is_converted(&self) -> bool {
         self.pause.is_some()
+    }
+
+    fn objection_to_release(&self) -> Option<String> {
+        self.pause.as_ref()?.objection.clone()
+    }
+
+    fn take_warning(&mut self) -> Option<String> {
+        self.warning.take()
     }
 
     fn running_hash(&self) -> Option<u64> {

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use cluster_service::managed::{Managed as _, skipped_value};
 use cluster_service::{Cluster, TimerId};
 use runtime::point::is_bug_injected;
-use wire::cluster::rules::Signal;
+use wire::cluster::rules::{Choices, Signal};
 
 use super::conversion::Conversion;
 use super::snapshot::find_tables;
@@ -21,6 +21,8 @@ pub(super) struct Pause {
     /// The rules of the snapshot.
     rules: u32,
     pub(super) conversion: Conversion,
+    /// Set if the new version needs a format that is not in force.
+    pub(super) objection: Option<String>,
 }
 
 impl Runner {
@@ -48,14 +50,18 @@ impl Runner {
             // What an operator has given up is known only at the start, after the snapshot.
             false => Conversion::new(&[], Some((version.new)())),
         };
-        self.pause = Some(Pause { position, rules, conversion });
+        let (number, declared) = (version.number, version.declared);
+        let objection = self.choose_in_pause(number, declared);
+        let remedy = |it| format!("{it}; until then, start the program with rules {rules} again");
+        let objection = objection.map_err(remedy)?.map(remedy);
+        self.pause = Some(Pause { position, rules, conversion, objection });
         self.release.gap_position = position;
-        self.begin(version.number)
+        self.begin(number)
     }
 
     /// Refuses the start if a conversion has lost values that neither program nor operator named.
     pub(super) fn check_pause(&self) -> Result<(), String> {
-        let Some(Pause { position, rules, conversion }) = &self.pause else { return Ok(()) };
+        let Some(Pause { position, rules, conversion, .. }) = &self.pause else { return Ok(()) };
         let is_going_back = *rules > self.head.rules;
         let is_named =
             |it: &str| is_going_back && self.to_skip.contains(&skipped_value(*position, it));
@@ -93,6 +99,9 @@ impl Runner {
         }
         self.set_running(Some(position));
         let result = self.range_to(rules).and_then(|range| {
+            let declared = self.versions[*range.end()].declared;
+            self.release.attempt_choices = declared.choices();
+            self.check_next_version(rules, declared)?;
             if is_bug_injected("migration-not-rehearsed") {
                 return Ok(());
             }
@@ -108,6 +117,7 @@ impl Runner {
         &mut self,
         cluster: &mut Cluster<'_>,
         rules: u32,
+        choices: Choices,
     ) -> Result<(), String> {
         // The checkpoint would keep the tables of the earlier rules alive.
         self.run = Run::default();
@@ -117,6 +127,7 @@ impl Runner {
                 this.while_spilling(|it| {
                     migration::run_unchecked(&mut it.service, &it.versions[range])
                 });
+                this.log_choices(rules, choices);
                 this.adopt(rules);
                 Ok(())
             });
@@ -131,6 +142,7 @@ impl Runner {
             self.while_spilling(|it| migration::commit(&mut it.service, &it.versions[range]))
         };
         if result.is_ok() {
+            self.log_choices(rules, choices);
             self.adopt(rules);
         } else {
             // The state has changed since the rehearsal. A corrected program would succeed here, so
@@ -154,6 +166,7 @@ impl Runner {
         self.head.rules = rules;
         self.disk.has_tables = self.fields().iter().any(|(_, it)| it.as_disk_table().is_some());
         self.apply_limits();
+        self.apply_choices();
         let version = self.versions.iter().find(|it| it.number == rules);
         self.tables = version.map_or_else(Vec::new, |it| find_tables((it.new)()));
     }

@@ -6,23 +6,36 @@ use cluster_service::disk::Visit;
 use cluster_service::{Query, StateHasher};
 use serde_json::json;
 
-use crate::codec::{EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, decode_request, explain, text};
+use crate::codec::{EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, explain, text};
 use crate::context::Scope;
+use crate::service::ask_may_receive;
 use crate::state::Saved;
 use crate::state::derived::Types;
+use crate::unknown_fields::{Watched, decode_known};
 use crate::{Codec, Context, Data as _, Options, QueryContext, Refusal, Service, Stored};
 
+/// After [`Refusal::UnknownField`], the answer has the path of that field.
 type Outcome = Result<(), Refusal>;
+/// Whether floats are exact, and whether unknown fields are refused.
+pub(crate) type Decoding = (bool, bool);
+
+/// A field with `rebuild` at the checkpoint: a copy, or the outline of a large one.
+#[derive(Default)]
+pub(crate) struct SavedRebuilt {
+    copy: Saved,
+    pub(super) outline: Option<u64>,
+}
 
 pub(crate) trait Rules: Any + Send {
     fn options(&self, defaults: Options) -> Options;
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
-    fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome;
+    fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome;
     /// The answer to a query that asks why a request is invalid; `None` for any other query.
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String>;
     /// The answer to [`DESCRIBE_TYPES`](crate::DESCRIBE_TYPES).
     fn types(&self, event_codec: Codec) -> String;
-    fn admits(&self, principal: &str, recipient: i64) -> bool;
+    /// `None` if the service does not implement `may_receive`.
+    fn admits(&self, principal: &str, recipient: i64) -> Option<bool>;
     fn shows_feed(&self, principal: &str) -> bool;
     fn shows_all_events(&self, principal: &str) -> bool;
     fn shows_table(&self, principal: &str, table: &str) -> bool;
@@ -41,7 +54,14 @@ pub(crate) trait Rules: Any + Send {
     fn rebuild(&mut self);
     /// See [`Stored::checkpoint`].
     fn checkpoint(&mut self, saved: &mut Vec<Saved>) -> usize;
-    fn roll_back(&mut self, saved: &mut [Saved]) -> bool;
+    /// The same while the copies of the plain fields are up to date.
+    fn checkpoint_tables(&mut self, saved: &mut [Saved]);
+    fn checkpoint_rebuilt(&mut self, saved: &mut Vec<SavedRebuilt>);
+    /// Returns whether all plain fields were as their copies; `None` if the state is lost.
+    fn roll_back(&mut self, saved: &mut [Saved]) -> Option<bool>;
+    /// Returns false if the fields have to be rebuilt. A large one stays if its outline does, and
+    /// all stored fields were unchanged.
+    fn roll_back_rebuilt(&mut self, saved: &mut [SavedRebuilt], is_unchanged: bool) -> bool;
     fn command_text(&self, bytes: &[u8]) -> Result<String, String>;
     fn query_text(&self, bytes: &[u8]) -> Result<String, String>;
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String>;
@@ -54,21 +74,23 @@ impl<S: Service> Rules for S {
     }
 
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome {
-        let decoded = decode_request(command, scope.is_exact).map_err(|_| Refusal::Invalid)?;
-        let result = self.execute(&mut Context::new(scope), decoded);
+        let decoded = decode_known(command, (scope.is_exact, scope.is_strict), answer)?;
+        let mut context = Context::new(scope);
+        let result = self.execute(&mut context, decoded);
+        context.note_answer(&result);
         Codec::of(command).encode(&result, answer).map_err(|_| Refusal::Unencodable)
     }
 
-    fn on_query(&self, query: &Query<'_>, is_exact: bool, answer: &mut Vec<u8>) -> Outcome {
-        let decoded = decode_request(query.message(), is_exact).map_err(|_| Refusal::Invalid)?;
+    fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome {
+        let decoded = decode_known(query.message(), decoding, answer)?;
         let result = self.query(&QueryContext(*query), decoded);
         Codec::of(query.message()).encode(&result, answer).map_err(|_| Refusal::Unencodable)
     }
 
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String> {
         let text = match query.strip_prefix(EXPLAIN_COMMAND) {
-            Some(command) => explain::<S::Command>(command, is_exact),
-            None => explain::<S::Query>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
+            Some(command) => explain::<Watched<S::Command>>(command, is_exact),
+            None => explain::<Watched<S::Query>>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
         };
         Some(text.unwrap_or_default())
     }
@@ -85,8 +107,8 @@ impl<S: Service> Rules for S {
         all.to_string()
     }
 
-    fn admits(&self, principal: &str, recipient: i64) -> bool {
-        self.may_receive(principal, recipient)
+    fn admits(&self, principal: &str, recipient: i64) -> Option<bool> {
+        ask_may_receive(self, principal, recipient)
     }
 
     fn shows_feed(&self, principal: &str) -> bool {
@@ -163,20 +185,55 @@ impl<S: Service> Rules for S {
         fields.map(|(field, saved)| (field.get_mut)(self).checkpoint(saved)).sum()
     }
 
-    fn roll_back(&mut self, saved: &mut [Saved]) -> bool {
+    fn checkpoint_tables(&mut self, saved: &mut [Saved]) {
+        for (field, saved) in S::FIELDS.iter().zip(saved) {
+            let field = (field.get_mut)(self);
+            if field.table_size().is_some() {
+                field.checkpoint(saved);
+            }
+        }
+    }
+
+    fn checkpoint_rebuilt(&mut self, saved: &mut Vec<SavedRebuilt>) {
+        saved.resize_with(S::REBUILT.len(), SavedRebuilt::default);
+        for (field, SavedRebuilt { copy, outline }) in S::REBUILT.iter().zip(saved) {
+            let field = (field.get_mut)(self);
+            *outline = field.outline();
+            if outline.is_none() {
+                field.checkpoint(copy);
+            }
+        }
+    }
+
+    fn roll_back_rebuilt(&mut self, saved: &mut [SavedRebuilt], is_unchanged: bool) -> bool {
+        S::REBUILT.iter().zip(saved).all(|(field, SavedRebuilt { copy, outline })| {
+            let field = (field.get_mut)(self);
+            match outline {
+                None => field.is_as_saved(copy) || field.roll_back(copy),
+                Some(_) => is_unchanged && field.outline() == *outline,
+            }
+        })
+    }
+
+    fn roll_back(&mut self, saved: &mut [Saved]) -> Option<bool> {
         S::FIELDS
             .iter()
             .zip(&*saved)
             .for_each(|(it, saved)| (it.get_mut)(self).release_foreign(saved));
-        S::FIELDS.iter().zip(saved).all(|(it, saved)| (it.get_mut)(self).roll_back(saved))
+        S::FIELDS.iter().zip(saved).try_fold(true, |are_same, (field, saved)| {
+            let field = (field.get_mut)(self);
+            let is_same = field.is_as_saved(saved);
+            let are_same = are_same && (is_same || field.table_size().is_some());
+            (is_same || field.roll_back(saved)).then_some(are_same)
+        })
     }
 
     fn command_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode::<S::Command>(bytes).map(|it| text(&it))
+        decode::<Watched<S::Command>>(bytes).map(|it| text(&it.value))
     }
 
     fn query_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode::<S::Query>(bytes).map(|it| text(&it))
+        decode::<Watched<S::Query>>(bytes).map(|it| text(&it.value))
     }
 
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String> {

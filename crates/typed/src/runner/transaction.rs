@@ -2,7 +2,8 @@
 //!
 //! Tables note what they overwrite, but a plain field has to be copied. So a checkpoint serves a
 //! *run* of handlers that is long enough to pay for it. Undoing a handler returns to the
-//! checkpoint, and repeats the handlers before it.
+//! checkpoint, and repeats the handlers before it. Where `Err` undoes a command, each handler gets
+//! a checkpoint of its own while that is cheaper than to repeat and to rebuild.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -12,7 +13,7 @@ use cluster_service::{Cluster, ClusterSessionId, Outbox};
 use wire::counters::table::service::FAILED_HANDLERS;
 
 use super::Runner;
-use super::rules::Rules;
+use super::rules::{Rules, SavedRebuilt};
 use crate::Refusal;
 use crate::context::{Scope, time_of};
 use crate::state::Saved;
@@ -21,6 +22,12 @@ use crate::state::Saved;
 const SHARE_BYTES: usize = 64;
 /// A run spans at most this much of the log's time, which limits the time to repeat it.
 const RUN_MS: i64 = 1_000;
+/// Where `Err` undoes a command, each handler gets a checkpoint of up to this many bytes.
+const SMALL_CHECKPOINT_BYTES: usize = 1_024;
+/// After an `Err`, at least this many handlers get a checkpoint of any size.
+const SINGLE_HANDLERS_MIN: usize = 4;
+/// To rebuild from a byte of a table takes at least as long as to compare this many.
+const REBUILD_COST: usize = 16;
 
 /// A call of the user's code that may change the state.
 #[derive(Clone, Copy)]
@@ -36,6 +43,14 @@ pub(super) struct Run {
     pub(super) saved: Vec<Saved>,
     /// The bytes of the checkpoint that are not paid for. At 0 the next handler gets a new one.
     debt: usize,
+    /// The bytes of the plain fields at the checkpoint.
+    plain_bytes: usize,
+    /// Whether the plain fields are known to equal their copies.
+    has_current_copies: bool,
+    /// Only where `Err` undoes a command.
+    rebuilt: Vec<SavedRebuilt>,
+    /// How many more handlers get a checkpoint of their own.
+    single_handlers: usize,
     done: Vec<Done>,
     bytes: Vec<u8>,
 }
@@ -53,6 +68,32 @@ impl Run {
     /// Called when the state changes other than by a handler.
     pub(super) const fn end(&mut self) {
         self.debt = 0;
+        self.has_current_copies = false;
+    }
+
+    #[inline]
+    fn begin(&mut self, service: &mut dyn Rules, undoes_err: bool) {
+        self.done.clear();
+        self.bytes.clear();
+        match std::mem::take(&mut self.has_current_copies) {
+            true => service.checkpoint_tables(&mut self.saved),
+            false => self.plain_bytes = service.checkpoint(&mut self.saved),
+        }
+        self.debt = self.plain_bytes;
+        if undoes_err {
+            service.checkpoint_rebuilt(&mut self.rebuilt);
+            if self.single_handlers > 0 || self.plain_bytes <= SMALL_CHECKPOINT_BYTES {
+                (self.debt, self.single_handlers) = (0, self.single_handlers.saturating_sub(1));
+            }
+        }
+    }
+
+    /// Spends about as much on checkpoints as the next `Err` would cost without them.
+    fn expect_more_errs(&mut self, service: &dyn Rules) {
+        let must_rebuild = self.rebuilt.iter().any(|it| it.outline.is_some());
+        let bytes = if must_rebuild { service.table_bytes().iter().sum::<u64>() } else { 0 };
+        let cost = (bytes as usize).saturating_mul(REBUILD_COST) / self.plain_bytes.max(1);
+        self.single_handlers = cost.max(SINGLE_HANDLERS_MIN);
     }
 
     fn add(&mut self, handler: Handler<'_>, principal: &[u8], (time, position): (i64, i64)) {
@@ -117,10 +158,14 @@ impl Runner {
                 repeated_time,
                 draws: head.secret.draws(position),
                 is_exact,
+                is_strict: head.choices.is_some(),
             };
             handler.call(&mut **service, scope, answer)
         })?;
-        if !self.effects.wants_undo {
+        let is_err = self.undoes_err && self.effects.has_answered_err && !self.effects.wants_undo;
+        if is_err {
+            self.run.expect_more_errs(&*self.service);
+        } else if !self.effects.wants_undo {
             if !bytes.is_some_and(|before| self.exceeds_quota(before)) {
                 self.commit(cluster, handler, position);
                 return result;
@@ -128,7 +173,7 @@ impl Runner {
             result = Err(Refusal::QuotaExceeded);
         }
         self.set_running(Some(position));
-        assert!(self.undo(cluster), "cannot undo: a value does not survive its encoding");
+        assert!(self.undo(cluster, is_err), "cannot undo: a value does not survive its encoding");
         self.set_running(None);
         if let Handler::Timer(field) = handler {
             self.service.fire(field, None);
@@ -154,7 +199,7 @@ impl Runner {
             this.stop_if_damaged();
             result.map_err(|panic| {
                 let is_contained = this.head.has_failures() && !this.propagates_panics;
-                if !is_contained || handler.is_some() && !this.undo(cluster) {
+                if !is_contained || handler.is_some() && !this.undo(cluster, false) {
                     resume_unwind(panic);
                 }
                 let (subject, text) = (this.subject(handler), panic_text(&*panic));
@@ -197,13 +242,11 @@ impl Runner {
         let Self { run, effects, .. } = self;
         if run.debt == 0 || run.done.first().is_some_and(|it| time_of(cluster) - it.time >= RUN_MS)
         {
-            run.done.clear();
-            run.bytes.clear();
             effects.reports.clear();
-            run.debt = self.service.checkpoint(&mut run.saved);
+            run.begin(&mut *self.service, self.undoes_err);
         }
         effects.event_ends.clear();
-        effects.wants_undo = false;
+        (effects.wants_undo, effects.has_answered_err) = (false, false);
         self.outbox.begin();
     }
 
@@ -224,17 +267,22 @@ impl Runner {
         }
     }
 
-    /// Returns false if the state is lost, because a value could not be copied.
-    #[cold]
-    fn undo(&mut self, cluster: &mut Cluster<'_>) -> bool {
+    /// Returns false if the state is lost, because a value could not be copied. Only for
+    /// an `Err` does it try to do without rebuilding.
+    fn undo(&mut self, cluster: &mut Cluster<'_>, is_err: bool) -> bool {
         let is_exact = self.head.is_activated();
-        let Self { service, run, effects, options, outbox, head, .. } = self;
+        let Self { service, run, effects, options, outbox, head, tables, .. } = self;
         outbox.undo();
         run.end();
-        if !service.roll_back(&mut run.saved) {
-            return false;
+        let hash =
+            |service: &dyn Rules| (!run.rebuilt.is_empty()).then(|| service.hash_of_tables(tables));
+        let before = hash(&**service);
+        let Some(are_same) = service.roll_back(&mut run.saved) else { return false };
+        run.has_current_copies = are_same && run.done.is_empty();
+        let is_unchanged = run.has_current_copies && hash(&**service) == before;
+        if !(is_err && service.roll_back_rebuilt(&mut run.rebuilt, is_unchanged)) {
+            service.rebuild();
         }
-        service.rebuild();
         // What these handlers have sent and emitted stays, and must not be done twice.
         let (mut outbox, mut answer) = (Outbox::default(), Vec::new());
         for Done { time, position, mut handler, principal, command } in run.done.drain(..) {
@@ -253,6 +301,7 @@ impl Runner {
                 repeated_time: Some(time),
                 draws: head.secret.draws(position),
                 is_exact,
+                is_strict: head.choices.is_some(),
             };
             let _as_before = handler.call(&mut **service, scope, &mut answer);
         }

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::derived::{
-    Fault, Input, Key, Place, Read, Tagging, Variant, Variants, copy_by_encoding,
+    Fault, Found, Input, Key, Place, Read, Step, Tagging, Variant, Variants, copy_by_encoding,
 };
 use super::hash::{LEVELS_MAX, try_hash_of};
 use super::schema::{self, Schema, Types};
@@ -25,8 +25,19 @@ use super::schema::{self, Schema, Types};
 )]
 // The hidden functions have long names and no `self`, so that they hide no method of a program.
 pub trait Data: Serialize + DeserializeOwned + Send + 'static {
+    /// `None` unless this is a `Result`.
+    #[doc(hidden)]
+    const IS_ERR: Option<fn(&Self) -> bool> = None;
+
     #[doc(hidden)]
     fn check_fields() {}
+
+    /// The part of a decoded value that a step in its request has led to. With `is_content`, the
+    /// step is one within the content of a variant.
+    #[doc(hidden)]
+    fn part_of_value<'a>(_: &'a Self, _: Step<'_>, _is_content: bool) -> Found<'a> {
+        Found::Any
+    }
 
     /// Reads what serde alone may not be able to.
     #[doc(hidden)]
@@ -49,6 +60,11 @@ pub trait Data: Serialize + DeserializeOwned + Send + 'static {
     #[doc(hidden)]
     fn is_same_value(one: &Self, other: &Self) -> bool {
         try_hash_of(one) == try_hash_of(other)
+    }
+
+    #[doc(hidden)]
+    fn are_same_values(ones: &[Self], others: &[Self]) -> bool {
+        are_same_items(ones, others)
     }
 
     /// Whether the type has an untagged variant in it, or more than `levels` of containers. The
@@ -91,12 +107,23 @@ macro_rules! leaves {
                 PartialEq::eq(one, other)
             }
 
+            // For numbers, this compares memory.
+            #[inline]
+            fn are_same_values(ones: &[Self], others: &[Self]) -> bool {
+                ones == others
+            }
+
             #[inline]
             fn is_plain_in_event(_: &Self, $place: Place) -> bool {
                 $is_plain
             }
         }
     )*};
+    (@read (unit)) => {
+        fn part_of_value<'a>((): &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+            step.in_unit()
+        }
+    };
     (@read ($($read:ident)?)) => {$(
         fn read_stored_value(input: Input<'_>) -> Read<Self> {
             input.$read()
@@ -109,7 +136,7 @@ leaves! {
     u8, u16, u32, u64, usize, i8, i16, i32, i64, isize => |_| true;
     num::NonZeroU8, num::NonZeroU16, num::NonZeroU32, num::NonZeroU64 => |_| true;
     num::NonZeroUsize => |_| true;
-    () => |place| !place.is_optional && !place.is_buffered;
+    () => |place| !place.is_optional && !place.is_buffered, unit;
     u128 => |place| !place.is_buffered, unsigned;
     i128, serde_bytes::ByteBuf => |place| !place.is_buffered;
     net::IpAddr, net::Ipv4Addr, net::Ipv6Addr => |place| !place.is_buffered;
@@ -157,7 +184,7 @@ macro_rules! may_have_untagged_variants {
 /// Containers of any number of `T`.
 macro_rules! lists {
     ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, $length:expr, $copy:ident,
-       |$input:ident| $read:expr;)*) => {$(
+       $are_same:path, $keeps_order:literal, |$input:ident| $read:expr;)*) => {$(
         impl<$($generics)*> Data for $type $(where $($bounds)*)? {
             may_have_untagged_variants!(T);
 
@@ -175,8 +202,12 @@ macro_rules! lists {
             }
 
             fn is_same_value(one: &Self, other: &Self) -> bool {
-                one.len() == other.len()
-                    && one.iter().zip(other.iter()).all(|(it, other)| T::is_same_value(it, other))
+                $are_same(one, other)
+            }
+
+            fn part_of_value<'a>(this: &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+                let (Step::Index(index), true) = (step, $keeps_order) else { return Found::Any };
+                this.iter().nth(index).map_or(Found::Any, |it| Found::Value(it))
             }
 
             #[inline]
@@ -194,15 +225,24 @@ macro_rules! lists {
 }
 
 lists! {
-    [T: Data] Box<[T]>, None, copy_list, |input| input.list::<T, _>();
-    [T: Data] Vec<T>, None, copy_list, |input| input.list::<T, _>();
-    [T: Data] VecDeque<T>, None, copy_list, |input| input.list::<T, _>();
-    [T: Data + Ord] BTreeSet<T>, None, copy_list, |input| input.list::<T, _>();
+    [T: Data] Box<[T]>, None, copy_list, T::are_same_values, true, |input| input.list::<T, _>();
+    [T: Data] Vec<T>, None, copy_list, T::are_same_values, true, |input| input.list::<T, _>();
+    [T: Data] VecDeque<T>, None, copy_list, are_same_items, true, |input| input.list::<T, _>();
+    [T: Data + Ord] BTreeSet<T>, None, copy_list, are_same_items, false,
+    |input| input.list::<T, _>();
     [T: Data, const N: usize] [T; N] where [Self: Serialize + DeserializeOwned], Some(N),
-    copy_array, |input| {
+    copy_array, T::are_same_values, true, |input| {
         let items = input.list::<T, Vec<T>>()?;
         items.try_into().map_err(|_| Fault::new(format!("expected {N} items")))
     };
+}
+
+fn are_same_items<'a, T: Data, L>(ones: L, others: L) -> bool
+where
+    L: IntoIterator<Item = &'a T, IntoIter: ExactSizeIterator>,
+{
+    let (ones, others) = (ones.into_iter(), others.into_iter());
+    ones.len() == others.len() && ones.zip(others).all(|(one, other)| T::is_same_value(one, other))
 }
 
 fn copy_list<'a, T: Data, L: FromIterator<T>>(
@@ -245,6 +285,12 @@ macro_rules! products {
 
             fn is_same_value(one: &Self, other: &Self) -> bool {
                 $($of::is_same_value(&one.$member, &other.$member))&&*
+            }
+
+            fn part_of_value<'a>(this: &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+                let mut parts = [$(Found::Value(&this.$member)),*].into_iter();
+                let Step::Index(index) = step else { return Found::Any };
+                parts.nth(index).unwrap_or(Found::Any)
             }
 
             #[inline]
@@ -311,6 +357,10 @@ macro_rules! wrappers {
                 T::is_same_value(one, other)
             }
 
+            fn part_of_value<'a>($this: &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+                T::part_of_value($inner, step, false)
+            }
+
             #[inline]
             fn add_untagged_variants($this: &Self, variants: &mut Variants) {
                 T::add_untagged_variants($inner, variants);
@@ -340,6 +390,11 @@ impl<T: Data> Data for Option<T> {
         input.option()
     }
 
+    // Only a flattened `None` meets names, and it has taken none.
+    fn part_of_value<'a>(this: &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+        this.as_ref().map_or_else(|| step.in_unit(), |it| T::part_of_value(it, step, false))
+    }
+
     #[inline]
     fn copy_of_value(this: &Self) -> Option<Self> {
         this.as_ref().map_or(Some(None), |it| T::copy_of_value(it).map(Some))
@@ -364,7 +419,17 @@ impl<T: Data> Data for Option<T> {
 }
 
 impl<T: Data, E: Data> Data for Result<T, E> {
+    const IS_ERR: Option<fn(&Self) -> bool> = Some(Self::is_err);
+
     may_have_untagged_variants!(T E);
+
+    fn part_of_value<'a>(this: &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+        match (this, step) {
+            (Ok(it), Step::Name("Ok")) => Found::Value(it),
+            (Err(it), Step::Name("Err")) => Found::Value(it),
+            _ => step.in_unit(),
+        }
+    }
 
     fn json_schema_of_type(types: &mut Types) -> Schema {
         schema::result(T::json_schema_of_type(types), E::json_schema_of_type(types))
@@ -419,6 +484,10 @@ impl<K: Data + Ord, V: Data> Data for BTreeMap<K, V> {
 
     fn read_stored_value(input: Input<'_>) -> Read<Self> {
         input.map::<K, V, _>()
+    }
+
+    fn part_of_value<'a>(this: &'a Self, step: Step<'_>, _: bool) -> Found<'a> {
+        step.key::<K>().and_then(|key| this.get(&key)).map_or(Found::Any, |it| Found::Value(it))
     }
 
     #[inline]

@@ -12,7 +12,8 @@ use super::hash::try_hash_of;
 pub use super::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant};
 use super::record::{Cursor, encoded};
 pub use super::schema::{FieldLayout, Layout, Schema, Style, Types, VariantLayout};
-use crate::{Codec, Data, Events};
+pub use crate::unknown_fields::parts::{Found, Parts, Step};
+use crate::{Codec, Data, Events, Reports};
 
 /// A level is at most two levels of an encoding, of which consumers read 128.
 const PLAIN_LEVELS_MAX: u8 = 32;
@@ -100,6 +101,13 @@ impl<T: Events> Any<T> {
     }
 }
 
+#[allow(missing_docs)]
+impl<T: Reports> Any<T> {
+    pub const fn has_reports() -> bool {
+        true
+    }
+}
+
 /// Copies a value as a snapshot would; `None` if that changes it.
 pub fn copy_by_encoding<T: Data>(value: &T) -> Option<T> {
     Cursor::new(&encoded(value).ok()?).read_back(value).ok()
@@ -130,6 +138,10 @@ pub trait Fallback<T> {
 
     fn event_schema(_: &mut Types) -> Option<Schema> {
         None
+    }
+
+    fn has_reports() -> bool {
+        false
     }
 }
 

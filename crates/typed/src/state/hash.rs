@@ -11,6 +11,8 @@ use crate::Data;
 const END: u64 = 0x656e_6420_6f66_2069;
 /// A type with more containers in each other than this is taken for recursive.
 pub(crate) const LEVELS_MAX: u8 = 8;
+/// An outline has up to this many items of lists and maps. So many bytes of a text count as one.
+const OUTLINE_ITEMS_MAX: usize = 128;
 
 /// The hash of the untagged variants in a value, which serde does not show. 0 without any.
 pub struct Variants(u64);
@@ -31,7 +33,7 @@ impl Variants {
 }
 
 #[derive(Default)]
-struct Walker {
+struct Walker<const IS_OUTLINE: bool = false> {
     hasher: StateHasher,
     /// Of the names of fields, in their order.
     names: u64,
@@ -40,9 +42,26 @@ struct Walker {
     length: usize,
     /// See [`Survey::bytes`].
     bytes: usize,
+    /// For an outline: how many items it has, and whether it has left any out.
+    items: usize,
+    is_cut: bool,
 }
 
-impl Walker {
+impl<const IS_OUTLINE: bool> Walker<IS_OUTLINE> {
+    /// Fails if an outline has no room for a list, a map or a text. The walk then goes on after it.
+    #[inline(always)]
+    fn enter(&mut self, length: usize, length_of_item: usize) -> Done {
+        if IS_OUTLINE {
+            let items = self.items + length / length_of_item;
+            if items > OUTLINE_ITEMS_MAX {
+                (self.hasher, self.is_cut) = (self.hasher.hash(length as u64), true);
+                return Err(Error);
+            }
+            self.items = items;
+        }
+        Ok(())
+    }
+
     /// Names are constants, so the compiler can compute this for a whole struct.
     // Inlined, the hash of the name is a constant.
     #[inline(always)]
@@ -75,7 +94,7 @@ pub(crate) struct Survey {
 impl Survey {
     #[inline]
     pub(crate) fn of(value: &impl Serialize) -> Self {
-        let mut walker = Walker::default();
+        let mut walker = <Walker>::default();
         value.serialize(&mut walker).expect("serde can represent each value of the state");
         Self { state: walker.hasher.finish(), names: walker.names, bytes: walker.bytes }
     }
@@ -83,22 +102,30 @@ impl Survey {
 
 #[inline]
 pub(crate) fn try_hash_of(value: &impl Serialize) -> Option<u64> {
-    let mut walker = Walker::default();
+    let mut walker = <Walker>::default();
     value.serialize(&mut walker).ok().map(|()| walker.hasher.finish())
 }
 
 /// About how many bytes a value has on the heap.
 #[inline]
 pub(crate) fn heap_length<T: Serialize>(value: &T) -> usize {
-    let mut walker = Walker::default();
+    let mut walker = <Walker>::default();
     if std::mem::needs_drop::<T>() {
         let _ = value.serialize(&mut walker);
     }
     walker.length
 }
 
+/// See [`Stored::outline`](super::Stored::outline).
+#[inline]
+pub(crate) fn outline_of(value: &impl Serialize) -> Option<u64> {
+    let mut walker = Walker::<true>::default();
+    let _ = value.serialize(&mut walker);
+    walker.is_cut.then(|| walker.hasher.finish())
+}
+
 pub(crate) fn skips_fields(value: &impl Serialize) -> bool {
-    let mut walker = Walker::default();
+    let mut walker = <Walker>::default();
     value.serialize(&mut walker).is_err() || walker.has_skipped
 }
 
@@ -109,6 +136,7 @@ macro_rules! numbers {
     ($($method:ident($value:ident: $type:ty) $word:expr $(, $length:expr)?;)*) => {$(
         #[inline]
         fn $method(self, $value: $type) -> Done {
+            $(self.enter($length, OUTLINE_ITEMS_MAX)?;)?
             self.hasher = self.hasher.hash($word);
             self.length += size_of::<$type>() $(+ $length)?;
             self.bytes += [$($length,)? size_of::<$type>()][0];
@@ -129,7 +157,7 @@ macro_rules! openings {
     )*};
 }
 
-impl ser::Serializer for &mut Walker {
+impl<const IS_OUTLINE: bool> ser::Serializer for &mut Walker<IS_OUTLINE> {
     type Ok = ();
     type Error = Error;
 
@@ -154,9 +182,20 @@ impl ser::Serializer for &mut Walker {
         serialize_unit_struct(_name: Name) 0, 0;
     }
 
+    type SerializeSeq = Self;
+    type SerializeMap = Self;
+
+    #[inline]
+    fn serialize_seq(self, length: Option<usize>) -> Result<Self, Error> {
+        self.enter(length.unwrap_or(0), 1).map(|()| self)
+    }
+
+    #[inline]
+    fn serialize_map(self, length: Option<usize>) -> Result<Self, Error> {
+        self.serialize_seq(length)
+    }
+
     openings! {
-        SerializeSeq serialize_seq(_: Option<usize>);
-        SerializeMap serialize_map(_: Option<usize>);
         SerializeTuple serialize_tuple(_: usize);
         SerializeStruct serialize_struct(_: Name, _: usize);
         SerializeTupleStruct serialize_tuple_struct(_: Name, _: usize);
@@ -198,14 +237,15 @@ impl ser::Serializer for &mut Walker {
 
 macro_rules! compounds {
     ($($name:ident: $($method:ident($($key:ident)?))+ $(, $skip:ident)?;)*) => {$(
-        impl ser::$name for &mut Walker {
+        impl<const IS_OUTLINE: bool> ser::$name for &mut Walker<IS_OUTLINE> {
             type Ok = ();
             type Error = Error;
 
             $(#[inline(always)]
             fn $method<T: Serialize + ?Sized>(&mut self, $($key: Name,)? value: &T) -> Done {
                 $(self.add_name($key);)?
-                value.serialize(&mut **self)
+                let result = value.serialize(&mut **self);
+                if IS_OUTLINE { Ok(()) } else { result }
             })+
 
             // Like the snapshot, the hash is that of a version without the field.

@@ -31,8 +31,16 @@ pub trait State: Default + Send + 'static {
     #[doc(hidden)]
     const FIELDS: &'static [Field<Self>];
 
+    /// The fields with `rebuild`.
+    #[doc(hidden)]
+    const REBUILT: &'static [Field<Self>];
+
     #[doc(hidden)]
     fn rebuild_fields(&mut self);
+
+    /// Whether the derive sees that the type implements [`Reports`](crate::Reports).
+    #[doc(hidden)]
+    fn implements_reports() -> bool;
 
     /// `None` unless the derive sees that the type implements [`Events`](crate::Events).
     #[doc(hidden)]
@@ -41,7 +49,7 @@ pub trait State: Default + Send + 'static {
     }
 }
 
-/// A stored field. Only the derive macro makes one.
+/// A field of a state. Only the derive macro makes one.
 #[allow(missing_docs)]
 pub struct Field<S> {
     pub name: &'static str,
@@ -52,6 +60,8 @@ pub struct Field<S> {
 pub(crate) type Records<'a> = Box<dyn Iterator<Item = Vec<u8>> + 'a>;
 /// What a field needs to return to a checkpoint. Its type is the field's own affair.
 pub(crate) type Saved = Option<Box<dyn Any + Send>>;
+/// What a plain value saves: its copy, and about how many bytes that has.
+type Copied<T> = (Option<T>, usize);
 type Handler<S> = Box<dyn FnOnce(&mut S, &mut Context<'_, S>)>;
 
 /// Why a record does not fit a type.
@@ -128,6 +138,17 @@ pub trait Stored: Any {
 
     /// Makes the present content the checkpoint. Returns about how many bytes that has copied.
     fn checkpoint(&mut self, saved: &mut Saved) -> usize;
+
+    /// Whether this is a plain value that equals its copy at the checkpoint.
+    fn is_as_saved(&self, _: &Saved) -> bool {
+        false
+    }
+
+    /// For a plain value that is too large to copy for each handler: a hash in which each long
+    /// list, map and text counts only with its length.
+    fn outline(&self) -> Option<u64> {
+        None
+    }
 
     /// Precedes `roll_back` on all fields: gives up a table that a handler has moved here.
     fn release_foreign(&mut self, _: &Saved) {}
@@ -237,19 +258,33 @@ impl<T: Data> Stored for T {
 
     #[inline]
     fn checkpoint(&mut self, saved: &mut Saved) -> usize {
-        match saved.as_mut().and_then(|it| it.downcast_mut::<Option<T>>()) {
-            Some(copy) => {
-                // Two copies of a large value would be one too many.
-                *copy = None;
-                *copy = T::copy_of_value(self);
-            }
-            None => *saved = Some(Box::new(T::copy_of_value(self))),
+        let Some((copy, length)) = saved.as_mut().and_then(|it| it.downcast_mut::<Copied<T>>())
+        else {
+            *saved = Some(Box::<Copied<T>>::default());
+            return self.checkpoint(saved);
+        };
+        // A comparison allocates nothing.
+        if !(std::mem::needs_drop::<T>()
+            && copy.as_ref().is_some_and(|it| T::is_same_value(it, self)))
+        {
+            // Two copies of a large value would be one too many.
+            *copy = None;
+            (*copy, *length) = (T::copy_of_value(self), size_of::<T>() + hash::heap_length(self));
         }
-        size_of::<T>() + hash::heap_length(self)
+        *length
+    }
+
+    fn is_as_saved(&self, saved: &Saved) -> bool {
+        let copy = saved.as_ref().and_then(|it| it.downcast_ref::<Copied<T>>()?.0.as_ref());
+        copy.is_some_and(|it| T::is_same_value(it, self))
+    }
+
+    fn outline(&self) -> Option<u64> {
+        hash::outline_of(self)
     }
 
     fn roll_back(&mut self, saved: &mut Saved) -> bool {
-        let copy = saved.as_mut().and_then(|it| it.downcast_mut::<Option<T>>()?.take());
+        let copy = saved.as_mut().and_then(|it| it.downcast_mut::<Copied<T>>()?.0.take());
         copy.map(|copy| *self = copy).is_some()
     }
 }

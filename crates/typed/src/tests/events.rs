@@ -58,6 +58,7 @@ impl<T: Data> ClusteredService for Probe<T> {
             effects: &mut effects,
             repeated_time: None,
             is_exact: self.is_exact,
+            is_strict: false,
         });
         let results = (context.emit(&self.value), context.report(1, &self.value));
         assert_eq!(effects.event_ends.len(), usize::from(results.0.is_ok()));

@@ -9,6 +9,7 @@ mod schemas;
 mod shapes;
 mod snapshots;
 mod transactions;
+mod unknown_fields;
 
 use crate::Stored;
 

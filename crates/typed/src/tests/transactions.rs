@@ -2,23 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::mem;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, Query};
 use runtime::random::Rng;
-use wire::cluster::rules::{FAILED_TIMERS, FAILURES_FORMAT, Signal};
+use wire::cluster::rules::{DEFAULTS_FORMAT, FAILED_TIMERS, FAILURES_FORMAT, Signal};
 use wire::numbered::reports::Acknowledgement;
 use wire::numbered::{MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader};
 
 use super::data;
 use crate::{
-    Codec, Context, Events, OnTimer, QueryContext, Reports, Service, Table, Timers, Typed,
+    Codec, Context, Events, OnTimer, QueryContext, Reports, Service, Table, TestService, Timers,
+    Typed,
 };
 
-/// The kinds of changes, and two more that end a command.
+/// The kinds of changes, and three more that end a command.
 const CHANGES: u8 = 20;
 const PANIC: u8 = CHANGES;
 const UNDO: u8 = CHANGES + 1;
+const ERR: u8 = CHANGES + 2;
 const SET_TIMER: u8 = 11;
 
 data! {
@@ -64,13 +67,14 @@ impl Store {
             SET_TIMER => self.timers.set(key, time + 5),
             12 => drop(self.timers.cancel(&key)),
             13 => self.timers = self.timers.clone(),
-            14 => self.plain.resize(usize::from(key) * 20, time),
+            14 => self.plain.resize(usize::from(key) * 40, time),
             15 => context.emit(&key).unwrap(),
             16 | 17 => self.plain.push(context.report(recipient, &key).unwrap().cast_signed()),
             18 => context.discard_reports(recipient),
             19 => context.remove_recipient(recipient + 1),
             PANIC => std::panic::resume_unwind(Box::new("half-way")),
-            _ => context.undo(),
+            UNDO => context.undo(),
+            _ => {}
         }
         self.keys = self.keys();
     }
@@ -79,13 +83,20 @@ impl Store {
 impl Service for Store {
     type Command = Vec<(u8, u16)>;
     type Query = ();
-    type Answer = ();
+    type Answer = Result<(), ()>;
 
-    fn execute(&mut self, context: &mut Context<'_, Self>, changes: Self::Command) {
-        changes.into_iter().for_each(|it| self.change(context, it));
+    fn execute(&mut self, context: &mut Context<'_, Self>, changes: Self::Command) -> Self::Answer {
+        changes.iter().for_each(|it| self.change(context, *it));
+        if changes.contains(&(ERR, 0)) { Err(()) } else { Ok(()) }
     }
 
-    fn query(&self, _: &QueryContext<'_>, (): ()) {}
+    fn query(&self, _: &QueryContext<'_>, (): ()) -> Self::Answer {
+        Ok(())
+    }
+
+    fn may_receive(&self, _: &str, _: i64) -> bool {
+        true
+    }
 }
 
 /// Timer 7 panics unless there is a row 0.
@@ -157,21 +168,101 @@ impl Member {
 
 #[test]
 fn a_command_that_panics_or_undoes_itself_leaves_no_trace() {
-    for seed in 0..100 {
+    leaves_no_trace(FAILURES_FORMAT, &[PANIC, UNDO]);
+}
+
+#[test]
+fn a_command_that_answers_err_leaves_no_trace() {
+    leaves_no_trace(DEFAULTS_FORMAT, &[ERR, ERR, PANIC]);
+}
+
+fn leaves_no_trace(format: u32, endings: &[u8]) {
+    for seed in 0..50 {
         let mut rng = Rng::new(seed, "changes");
-        let [mut tried, mut spared] = [FAILURES_FORMAT; 2].map(Member::new);
+        let [mut tried, mut spared] = [format; 2].map(Member::new);
         for _ in 0..200 {
+            let count = rng.below(5);
             let draw = |_| (rng.below(CHANGES.into()) as u8, rng.below(8) as u16);
-            let mut changes: Vec<_> = (0..4).map(draw).collect();
-            let ending = [PANIC, UNDO].get(rng.below(8) as usize).copied();
+            let mut changes: Vec<_> = (0..count).map(draw).collect();
+            let ending = endings.get(rng.below(8) as usize).copied();
             changes.extend(ending.map(|it| (it, 0)));
-            let expected = if ending == Some(PANIC) { "error: failed" } else { "null" };
+            let expected = match ending {
+                Some(PANIC) => "error: failed",
+                Some(ERR) => r#"{"Err":null}"#,
+                _ => r#"{"Ok":null}"#,
+            };
             assert_eq!(tried.execute(&changes), expected, "seed {seed}");
             spared.execute(if ending.is_some() { &[] } else { &changes });
             [&mut tried, &mut spared].into_iter().for_each(|it| it.advance(1));
             assert_eq!(tried.view(), spared.view(), "seed {seed}: {changes:?}");
         }
     }
+}
+
+static REBUILDS: AtomicUsize = AtomicUsize::new(0);
+
+/// Its plain field is too large to copy for each command, and so is its index.
+#[derive(Default, derive::State)]
+struct Large {
+    rows: Table<u16, u8>,
+    flags: Vec<u8>,
+    #[state(rebuild = Self::keys)]
+    keys: BTreeSet<u16>,
+    #[state(rebuild = Self::count)]
+    count: usize,
+}
+
+impl Large {
+    fn keys(&self) -> BTreeSet<u16> {
+        REBUILDS.fetch_add(1, Relaxed);
+        self.rows.keys().copied().collect()
+    }
+
+    fn count(&self) -> usize {
+        self.rows.len()
+    }
+}
+
+impl Service for Large {
+    /// What to change, and whether to answer `Err`.
+    type Command = (char, bool);
+    type Query = ();
+    type Answer = Result<(), ()>;
+
+    fn execute(&mut self, _: &mut Context<'_, Self>, (what, fails): (char, bool)) -> Self::Answer {
+        match what {
+            'a' => {
+                (self.rows, self.flags) = ((0..999).map(|it| (it, 0)).collect(), vec![0; 9_999]);
+                (self.keys, self.count) = ((0..999).collect(), 999);
+            }
+            'f' => self.flags[5_000] ^= 1,
+            'k' => drop(self.keys.pop_last()),
+            'c' => self.count += 1,
+            'r' => drop(self.rows.update(&7, |it| *it += 1)),
+            _ => drop(self.rows.update(&7, |_| {})),
+        }
+        if fails { Err(()) } else { Ok(()) }
+    }
+
+    fn query(&self, _: &QueryContext<'_>, (): ()) -> Self::Answer {
+        Ok(())
+    }
+}
+
+#[test]
+fn an_err_rebuilds_a_large_field_only_after_a_change() {
+    let mut large = TestService::<Large>::default();
+    let mut rebuilds = |commands: &[(char, bool)]| {
+        let before = REBUILDS.load(Relaxed);
+        commands.iter().for_each(|it| _ = large.execute(it));
+        REBUILDS.load(Relaxed) - before
+    };
+    // The second change of the flag restores the checkpoint's value, and is still a change.
+    rebuilds(&[('a', false), ('f', false), ('f', true)]);
+    assert_eq!(rebuilds(&[('-', true), ('r', false), ('-', true), ('c', true), ('-', true)]), 0);
+    assert_eq!(rebuilds(&[('k', true), ('r', true), ('f', true)]), 3);
+    let Large { rows, flags, keys, count } = large.state();
+    assert_eq!((rows[&7], flags[5_000], keys.len(), *count), (1, 1, 999, 999));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 // The derive macros name their traits by way of the crate `coracle`.
 extern crate self as coracle;
 
+mod choices;
 mod copies;
 mod disk;
 mod edits;

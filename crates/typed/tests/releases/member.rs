@@ -13,6 +13,7 @@ use runtime::{Now, Ports};
 use serde::Serialize;
 use sim::world::World;
 use wire::cluster::rules::Signal;
+use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 use wire::position::Position;
 
@@ -117,13 +118,24 @@ impl Member {
 
     /// Returns the answer.
     pub(crate) fn command(&mut self, key: Option<&[u8]>, command: &impl Serialize) -> Vec<u8> {
+        self.request(&encode_request(Codec::Json, key, command).unwrap())
+    }
+
+    pub(crate) fn request(&mut self, request: &[u8]) -> Vec<u8> {
         let (acknowledged, number) = (self.commands, self.commands + 1);
         let header = Marked { epoch: 1, header: RequestHeader { client: 1, number, acknowledged } };
-        let request = encode_request(Codec::Json, key, command).unwrap();
         self.commands = number;
-        self.append(Entry::Message([&header.encode()[..], &request].concat()));
+        self.append(Entry::Message([&header.encode()[..], request].concat()));
         let (_, answer) = self.cluster.sent.pop().unwrap();
         Marked::<AnswerHeader>::decode(&answer).unwrap().1.to_vec()
+    }
+
+    /// Asks for the reports of a recipient, and returns whether one comes.
+    pub(crate) fn gets_report(&mut self, recipient: i64) -> bool {
+        let request = Acknowledgement { recipient, received: 0, processed: 0, wants_resend: true };
+        self.cluster.sent.clear();
+        self.append(Entry::Message(request.encode().to_vec()));
+        self.cluster.sent.iter().any(|it| ReportHeader::decode(&it.1).is_some())
     }
 
     /// Returns the position of the signal.
@@ -134,10 +146,11 @@ impl Member {
 
     /// Does what a leader does for `coracle rules --switch`.
     pub(crate) fn switch(&mut self, rules: u32) -> Result<(), String> {
-        for signal in [Signal::Rehearse(rules), Signal::Switch(rules)] {
-            self.signal(signal);
-            self.release_state().refusal.map_or(Ok(()), Err)?;
-        }
+        self.signal(Signal::Rehearse(rules));
+        let rehearsal = self.release_state();
+        rehearsal.refusal.map_or(Ok(()), Err)?;
+        self.signal(Signal::SwitchWith(rules, rehearsal.attempt_choices));
+        self.release_state().refusal.map_or(Ok(()), Err)?;
         assert_eq!(self.managed().rules(), rules);
         Ok(())
     }

@@ -90,6 +90,8 @@ messages! {
             cluster_id: i32,
             /// The lowest `newest_rules` of the standbys that ask this member; 0 for none.
             standby_rules: i32 = 0,
+            /// The bits of the [`Choices`] that the program makes for `attempt_rules`.
+            attempt_choices: i32 = 0,
         } [limits, refusal]
         /// From format 8 on it follows each [`ReleaseReport`], and only to the consensus module.
         SecretReport = 1702 { is_wanted: bool }
@@ -104,6 +106,30 @@ impl ReleaseReport<'_> {
             let [value, constant, logged] = words.map(i64::from_le_bytes);
             LimitState::new(value as u64, constant as u64, logged.try_into().ok())
         }))
+    }
+}
+
+/// What a version of a typed service chooses from format 9 on. The signal that begins the version
+/// carries it, so that each later program follows the log and not its own constants.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Choices {
+    /// Whether a command that answers `Err` keeps its changes.
+    pub err_keeps_changes: bool,
+    /// Whether end users may call the service.
+    pub admits_users: bool,
+}
+
+impl Choices {
+    /// 0 for the defaults.
+    #[must_use]
+    pub const fn bits(self) -> i32 {
+        self.err_keeps_changes as i32 | (self.admits_users as i32) << 1
+    }
+
+    /// The reverse of [`Choices::bits`].
+    #[must_use]
+    pub const fn of_bits(bits: i32) -> Self {
+        Self { err_keeps_changes: bits & 1 != 0, admits_users: bits & 2 != 0 }
     }
 }
 
@@ -243,6 +269,10 @@ pub enum Signal {
     Begin(u32),
     /// An operator switches to these rules.
     Switch(u32),
+    /// With the default choices, this has the id of [`Signal::Begin`], and is read as that.
+    BeginWith(u32, Choices),
+    /// The same for [`Signal::Switch`].
+    SwitchWith(u32, Choices),
     /// The leader has skipped the event at this position.
     Skipped(i64),
     /// This format is in force from here on.
@@ -267,6 +297,8 @@ impl Signal {
             Self::Alarm => (0, 0),
             Self::Begin(rules) => (1, rules as i64),
             Self::Switch(rules) => (2, rules as i64),
+            Self::BeginWith(rules, it) => (1, (it.bits() as i64) << 32 | rules as i64),
+            Self::SwitchWith(rules, it) => (2, (it.bits() as i64) << 32 | rules as i64),
             Self::Skipped(position) => (3, position),
             Self::Format(format) => (2, (FORMAT_BIT | format) as i64),
             Self::Rehearse(rules) => (4, rules as i64),
@@ -291,7 +323,9 @@ impl Signal {
             .flat_map(|(limit, it)| [Self::Constant(limit, it), Self::SetLimit(limit, it)]);
         let secret = Self::Secret(value as u64 & SECRET_MASK);
         let later = [Self::Rehearse(rules), Self::MoreTimers(rules), secret];
-        all.into_iter().chain(later).chain(of_limits).find(|it| it.id() == id)
+        let choices = Choices::of_bits((value >> 32) as i32);
+        let chosen = [Self::BeginWith(rules, choices), Self::SwitchWith(rules, choices)];
+        all.into_iter().chain(later).chain(chosen).chain(of_limits).find(|it| it.id() == id)
     }
 
     /// Whether only the consensus module of the leader sets this timer, after checks that hold only
@@ -301,6 +335,7 @@ impl Signal {
         matches!(
             self,
             Self::Switch(_)
+                | Self::SwitchWith(..)
                 | Self::Rehearse(_)
                 | Self::Constant(..)
                 | Self::SetLimit(..)
@@ -324,6 +359,7 @@ mod tests {
             attempt_position: 0,
             gap_position: 0,
             attempt_rules: 0,
+            attempt_choices: 0,
             format: 4,
             member_id: 0,
             cluster_id: 0,
@@ -351,6 +387,10 @@ mod tests {
         assert_eq!(of(0xC800_0000_0000_0000), Some(Signal::Alarm));
         assert_eq!(of(0xC900_0000_0000_0001), Some(Signal::Begin(1)));
         assert_eq!(of(0xCA00_0000_0000_0002), Some(Signal::Switch(2)));
+        let [keeps, admits] = [1, 2].map(Choices::of_bits);
+        assert!(keeps.err_keeps_changes && admits.admits_users);
+        assert_eq!(of(0xC900_0002_0000_0001), Some(Signal::BeginWith(1, admits)));
+        assert_eq!(of(0xCA00_0001_0000_0002), Some(Signal::SwitchWith(2, keeps)));
         assert_eq!(of(0xCA00_0000_8000_0004), Some(Signal::Format(4)));
         assert_eq!(of(0xCB00_0100_0000_0000), Some(Signal::Skipped(1 << 40)));
         assert_eq!(of(0xCC00_0000_0000_0002), Some(Signal::Rehearse(2)));

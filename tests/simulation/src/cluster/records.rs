@@ -233,8 +233,9 @@ fn make_comparable(mut bytes: Vec<u8>) -> Vec<u8> {
         }
         bytes[end + TERM_ID_OFFSET..end + TERM_ID_OFFSET + 4].fill(0);
         // Each build proposes its own first rules, until the log has the proposal of a leader.
-        let is_proposal =
-            |it: Timer| matches!(Signal::of(it.correlation_id), Some(Signal::Begin(_)));
+        let is_proposal = |it: Timer| {
+            matches!(Signal::of(it.correlation_id), Some(Signal::Begin(_) | Signal::BeginWith(..)))
+        };
         if let Some(payload) = bytes.get_mut(end + DATA_HEADER_LENGTH..end + length)
             && Timer::decode(payload).is_ok_and(is_proposal)
         {

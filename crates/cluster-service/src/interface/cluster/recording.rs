@@ -102,7 +102,7 @@ fn is_proposal(output: &Output) -> bool {
     let (Output::ScheduleTimer(timer, _) | Output::CancelTimer(timer)) = output else {
         return false;
     };
-    matches!(Signal::of(timer.0), Some(Signal::Begin(_)))
+    matches!(Signal::of(timer.0), Some(Signal::Begin(_) | Signal::BeginWith(..)))
 }
 
 /// Passes messages on to `inner`, and keeps a copy of each.

@@ -8,7 +8,7 @@
 //! one, and one with a corrected migration.
 
 use runtime::Nanos;
-use wire::cluster::rules::{ReleaseReport, Signal};
+use wire::cluster::rules::{Choices, ReleaseReport, Signal};
 
 use super::SwitchError;
 
@@ -22,6 +22,7 @@ pub(super) struct Attempt {
     log_position: i64,
     position: i64,
     rules: u32,
+    choices: Choices,
     /// Empty after a success.
     pub(super) refusal: String,
     /// See [`ReleaseReport::standby_rules`].
@@ -31,6 +32,8 @@ pub(super) struct Attempt {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Switch {
     rules: u32,
+    /// Those of the leader's program, from its rehearsal.
+    choices: Choices,
     /// The end of the log when the signal of this phase was proposed.
     after: i64,
     is_rehearsing: bool,
@@ -44,6 +47,7 @@ impl Attempt {
             log_position: report.log_position,
             position: report.attempt_position,
             rules: report.attempt_rules.cast_unsigned(),
+            choices: Choices::of_bits(report.attempt_choices),
             refusal: String::from_utf8_lossy(report.refusal).into_owned(),
             standby_rules: report.standby_rules,
         }
@@ -52,7 +56,7 @@ impl Attempt {
 
 impl Switch {
     pub(super) const fn new(rules: u32, is_rehearsing: bool, after: i64) -> Self {
-        Self { rules, after, is_rehearsing, deadline: None }
+        Self { rules, choices: Choices::of_bits(0), after, is_rehearsing, deadline: None }
     }
 
     pub(super) const fn is_rehearsing(self) -> bool {
@@ -61,7 +65,10 @@ impl Switch {
 
     /// What the leader logs in this phase.
     pub(super) const fn signal(self) -> Signal {
-        if self.is_rehearsing { Signal::Rehearse(self.rules) } else { Signal::Switch(self.rules) }
+        match self.is_rehearsing {
+            true => Signal::Rehearse(self.rules),
+            false => Signal::SwitchWith(self.rules, self.choices),
+        }
     }
 
     /// Returns whether a phase begins. `attempts` has the members that rehearse, the leader first.
@@ -85,7 +92,7 @@ impl Switch {
         }
         let deadline = *self.deadline.get_or_insert(now + FOLLOWER_TIMEOUT);
         *self = match attempts.iter().find(|it| !is_same(it.1)) {
-            None => Self::new(self.rules, false, log_position),
+            None => Self { choices: own.choices, ..Self::new(self.rules, false, log_position) },
             Some((id, _)) if now >= deadline => return Err(SwitchError::Unrehearsed(*id)),
             // It has started from a snapshot that follows the rehearsal.
             Some((_, it)) if it.log_position >= own.position => {
@@ -102,11 +109,25 @@ mod tests {
     use super::*;
 
     fn attempt(log_position: i64, position: i64, refusal: &str) -> Attempt {
-        Attempt { log_position, position, rules: 2, refusal: refusal.into(), standby_rules: 0 }
+        Attempt {
+            log_position,
+            position,
+            rules: 2,
+            refusal: refusal.to_string(),
+            ..Attempt::default()
+        }
     }
 
     fn step(switch: &mut Switch, all: [&Attempt; 2], seconds: i64) -> Result<bool, SwitchError> {
         switch.step(&[(0, all[0]), (1, all[1])], 256, Nanos::from_secs(seconds))
+    }
+
+    #[test]
+    fn the_switch_has_the_choices_of_the_leader() {
+        let (done, choices) = (attempt(192, 192, ""), Choices::of_bits(1));
+        let mut switch = Switch::new(2, true, 128);
+        assert_eq!(step(&mut switch, [&Attempt { choices, ..done.clone() }, &done], 0), Ok(true));
+        assert_eq!(switch.signal(), Signal::SwitchWith(2, choices));
     }
 
     #[test]
@@ -120,7 +141,7 @@ mod tests {
             Err(SwitchError::Unrehearsed(1))
         );
         assert_eq!(step(&mut switch, [&done, &done], 1), Ok(true));
-        assert_eq!(switch.signal(), Signal::Switch(2));
+        assert_eq!(switch.signal().id(), Signal::Switch(2).id());
         assert_eq!(step(&mut switch, [&done, &done], 2), Ok(false));
         assert_eq!(
             step(&mut switch, [&attempt(320, 320, "late"), &done], 2),

@@ -1,0 +1,38 @@
+//! Refuses a request with a field that its type lacks (docs/internals/typed.md).
+//!
+//! serde asks the decoder to pass over an unknown field, which [`watch`] counts at next to no cost.
+//! But it first copies what is tagged, untagged or flattened into a buffer, and drops fields from
+//! there unseen. Only after either of these does [`parts`] compare the request with its value.
+
+pub(crate) mod parts;
+mod watch;
+
+use crate::codec::{decode_request, shorten};
+use crate::runner::rules::Decoding;
+use crate::{Data, Refusal};
+pub(crate) use watch::Watched;
+
+/// A path quotes its request, so it keeps only this many characters at each end.
+const PATH_END_LENGTH: usize = 100;
+
+/// Decodes a command or a query. Appends the path of an unknown field to `answer`.
+#[inline]
+pub(crate) fn decode_known<T: Data>(
+    message: &[u8],
+    (is_exact, is_strict): Decoding,
+    answer: &mut Vec<u8>,
+) -> Result<T, Refusal> {
+    let Watched::<T> { value, ignored, is_buffered } =
+        decode_request(message, is_exact).map_err(|_| Refusal::Invalid)?;
+    if is_strict && (ignored > 0 || is_buffered) {
+        let (path, tags) = parts::find_unknown(message, &value);
+        // The derive does not see into all types, but serde has passed over something there.
+        let path = path.or_else(|| (ignored > tags).then(|| watch::locate::<T>(message, tags)));
+        if let Some(path) = path {
+            let path = path.strip_prefix('.').unwrap_or(&path).to_string();
+            answer.extend(shorten(path, PATH_END_LENGTH).bytes());
+            return Err(Refusal::UnknownField);
+        }
+    }
+    Ok(value)
+}
