@@ -25,6 +25,7 @@ impl Service for NextBank {
     type Answer = Answer;
 
     const RULES: u32 = 2;
+    const ERR_KEEPS_CHANGES: Option<bool> = Some(false);
 
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Withdrawal) -> Answer {
         bank::withdraw(&mut self.attempts, context, command, "undone")
