@@ -3,7 +3,7 @@
 pub mod v1;
 
 use coracle::typed::{
-    Context, Data, Events, OnTimer, Previous, QueryContext, Service, State, Table, Timers,
+    Context, Data, Digits, Events, OnTimer, Previous, QueryContext, Service, State, Table, Timers,
 };
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +48,7 @@ pub enum Refusal {
 #[derive(Debug, PartialEq, Serialize, Deserialize, Data)]
 pub enum Event {
     Paid(Transfer),
-    Failed { id: u64, refusal: Refusal },
+    Failed { id: Digits, refusal: Refusal },
 }
 
 impl Events for Ledger {
@@ -88,7 +88,7 @@ impl OnTimer<u64> for Ledger {
     fn on_timer(&mut self, context: &mut Context<'_, Self>, id: u64) {
         let Some(transfer) = self.scheduled.remove(&id) else { return };
         if let Err(refusal) = self.transfer(context, transfer) {
-            context.emit(&Event::Failed { id, refusal }).expect("this event is short");
+            context.emit(&Event::Failed { id: Digits(id), refusal }).expect("this event is short");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle::testkit::Simulation;
-use coracle::typed::TestService;
+use coracle::typed::{Digits, TestService};
 
 use super::service;
 
@@ -25,7 +25,7 @@ mod first_release {
         ledger.advance(Duration::from_secs(60));
 
         assert_eq!(ledger.query(&Query::Balance("bob".into())), Ok(30));
-        let failed = Event::Failed { id: 2, refusal: Refusal::NotEnoughMoney };
+        let failed = Event::Failed { id: Digits(2), refusal: Refusal::NotEnoughMoney };
         assert_eq!(ledger.events(), [Event::Paid(transfer), failed]);
     }
 
