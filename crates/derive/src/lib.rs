@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bare;
 mod disk_key;
 mod parts;
 mod reader;
@@ -92,6 +93,13 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
                 use ::coracle::typed::derived::Fallback as _;
                 <::coracle::typed::derived::Any<Self>>::has_reports()
             }
+            fn check_kept_report(
+                report: &[::core::primitive::u8],
+                dropped: &[&::core::primitive::str],
+            ) -> ::core::result::Result<(), ::coracle::typed::derived::Unfit> {
+                use ::coracle::typed::derived::Fallback as _;
+                <::coracle::typed::derived::Any<Self>>::check_report(report, dropped)
+            }
             fn json_schema_of_events(
                 types: &mut ::coracle::typed::derived::Types,
             ) -> ::core::option::Option<::coracle::typed::derived::Schema> {
@@ -123,7 +131,9 @@ fn data(mut input: DeriveInput) -> Result<TokenStream> {
         }
         checks.push(check_data(field));
     }
-    let functions = functions(&input);
+    let (functions, shape) = (functions(&input), shape::Shape::of(&input));
+    let is_bare = bare::constant(&shape);
+    let bare_checks = input.generics.params.is_empty().then(|| bare::checks(&shape));
     for parameter in input.generics.type_params_mut() {
         parameter.bounds.push(parse_quote!(::coracle::typed::Data));
     }
@@ -134,8 +144,10 @@ fn data(mut input: DeriveInput) -> Result<TokenStream> {
         #[allow(deprecated)]
         impl #parameters ::coracle::typed::Data for #name #arguments #bounds {
             fn check_fields() { #(#checks)* }
+            #is_bare
             #functions
         }
+        #bare_checks
     })
 }
 

@@ -74,11 +74,14 @@ fn content(shape: &Shape<'_>, variant: &Variant<'_>) -> TokenStream {
             named.push(quote!(let #value = #take?;));
         }
     }
+    let is_closed = *style == Style::Named && shape.attributes.has("deny_unknown_fields");
+    let closing = is_closed.then(|| quote!(__fields.close()?;));
     let members = fields.iter().map(|it| &it.member);
     quote! {
         #opening
         #(#named)*
         #(#flattened)*
+        #closing
         ::core::result::Result::Ok(#path { #(#members: #values),* })
     }
 }
@@ -118,7 +121,9 @@ fn reader(Field { attributes, ty, is_trusted, .. }: &Field<'_>) -> TokenStream {
     let with = attributes.path("with").map(|module| quote!(#module::deserialize));
     match attributes.path("deserialize_with").map(|it| quote!(#it)).or(with) {
         Some(function) => quote! {
-            |__input: __derived::Input<'_>| __input.parse_with::<#ty>(|__from| #function(__from))
+            |__input: __derived::Input<'_>| {
+                __input.parse_with::<#ty>(|__from| #function(__from), |__from| #function(__from))
+            }
         },
         None if *is_trusted => quote!(<__derived::Any<#ty>>::parse),
         None => quote!(<#ty as ::coracle::typed::Data>::read_stored_value),

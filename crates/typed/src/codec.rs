@@ -6,14 +6,17 @@ use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL};
 
 use crate::state::derived::Place;
 use crate::state::hash::{Variants, skips_fields, try_hash_of};
-use crate::state::pack::is_shallow;
+use crate::state::messages::read_by_structure;
+use crate::state::pack::{has_non_finite, is_shallow};
+use crate::state::record::encoded;
+use crate::unknown_fields::Watched;
 use crate::{Data, json};
 
 /// First bytes, with none of which JSON begins.
 const BINARY: u8 = 1;
 const COMPACT: u8 = 2;
 /// Deeper input could overflow the stack of every member. JSON has the same limit.
-const DEPTH_MAX: usize = 128;
+pub(crate) const DEPTH_MAX: usize = 128;
 /// Up to this depth a look at the markers is enough.
 const USUAL_DEPTH_MAX: usize = 16;
 
@@ -138,6 +141,30 @@ impl Codec {
         result.map_err(|error| error.to_string())
     }
 
+    /// Like [`Codec::encode`]. If `is_strict`, it fails where JSON would have `null` for a float.
+    #[inline]
+    pub(crate) fn encode_data<T: Data>(
+        self,
+        value: &T,
+        target: &mut Vec<u8>,
+        is_strict: bool,
+    ) -> Result<(), String> {
+        if is_strict && self == Self::Json && !T::is_plain_in_event(value, Place::new(self)) {
+            return self.encode_finite(value, target);
+        }
+        self.encode(value, target)
+    }
+
+    fn encode_finite(self, value: &impl Serialize, target: &mut Vec<u8>) -> Result<(), String> {
+        let start = target.len();
+        self.encode(value, target)?;
+        let has_null = self == Self::Json && target[start..].windows(4).any(|it| it == b"null");
+        match has_null && encoded(value).is_ok_and(|it| has_non_finite(&it)) {
+            true => Err("JSON has no NaN and no infinity".to_string()),
+            false => Ok(()),
+        }
+    }
+
     /// Whether [`decode`] makes `value` of its encoding `bytes` again. What the type itself leaves
     /// out, such as by `serialize_with`, does not count.
     pub(crate) fn is_readable<T: Data>(self, value: &T, bytes: &[u8]) -> bool {
@@ -189,19 +216,28 @@ fn check_depth(body: &[u8]) -> Result<IgnoredAny, String> {
     serde::Deserialize::deserialize(&mut reader).map_err(|it| it.to_string())
 }
 
-fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+pub(crate) fn without_byte_order_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
 }
 
 /// Why a message cannot be decoded: for JSON the field, what was expected there, and the position.
 /// `None` if it can. The text is for people, and must not become state.
-pub(crate) fn explain<T: DeserializeOwned>(message: &[u8], is_exact: bool) -> Option<String> {
-    let mut text = decode_request::<T>(message, is_exact).err()?;
+pub(crate) fn explain<T: Data>(message: &[u8], is_exact: bool) -> Option<String> {
+    let mut text = decode_request::<Watched<T>>(message, is_exact).err()?;
     let mut reader = serde_json::Deserializer::from_slice(without_byte_order_mark(message));
     if Codec::of(message) == Codec::Json
-        && let Err(error) = serde_path_to_error::deserialize::<_, T>(&mut reader)
+        && let Err(error) = serde_path_to_error::deserialize::<_, Watched<T>>(&mut reader)
     {
         text = error.to_string();
+    }
+    // What only serde's buffer refuses is not the cause if there is another.
+    let is_of_buffer =
+        |it: &str| ["128 is not", "invalid type: string", "key must be"].map(|x| it.contains(x));
+    if is_of_buffer(&text).contains(&true)
+        && let Some(Err(cause)) = read_by_structure::<T>(message)
+        && is_of_buffer(&cause) != is_of_buffer(&text)
+    {
+        text = cause;
     }
     Some(shorten(text, EXPLANATION_END_LENGTH))
 }
@@ -226,7 +262,7 @@ pub fn encode_request(
         Some(key) => (Envelope { key, ..Envelope::default() }.encode().filter(|_| !key.is_empty()))
             .ok_or_else(|| format!("a key of {} bytes: expected 1 to 255", key.len()))?,
     };
-    codec.encode(value, &mut bytes).map(|()| bytes)
+    codec.encode_finite(value, &mut bytes).map(|()| bytes)
 }
 
 /// A value as JSON, for people.
@@ -240,7 +276,7 @@ mod tests {
 
     use super::*;
 
-    #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
+    #[derive(Debug, PartialEq, Serialize, serde::Deserialize, derive::Data)]
     enum Filter {
         Not(Box<Self>),
         Range {

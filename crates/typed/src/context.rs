@@ -31,7 +31,7 @@ pub(crate) struct Scope<'a> {
     pub(crate) draws: Draws<'a>,
     /// From format 4 on, floats in JSON are exact, and events must be readable.
     pub(crate) is_exact: bool,
-    /// Whether an unknown field is refused.
+    /// Whether an unknown field is refused, and NaN in JSON.
     pub(crate) is_strict: bool,
 }
 
@@ -59,9 +59,9 @@ impl Effects {
 
     /// Encodes a value after the events.
     #[inline]
-    fn encode(&mut self, codec: Codec, value: &impl Data) -> Option<&[u8]> {
+    fn encode(&mut self, codec: Codec, value: &impl Data, is_strict: bool) -> Option<&[u8]> {
         let start = self.truncate();
-        codec.encode(value, &mut self.bytes).ok().map(|()| &self.bytes[start..])
+        codec.encode_data(value, &mut self.bytes, is_strict).ok().map(|()| &self.bytes[start..])
     }
 }
 
@@ -181,11 +181,14 @@ impl<S: Reports> Context<'_, S> {
     /// # Errors
     /// A [limit](crate::Options::reports) is reached, or the codec cannot encode the report.
     pub fn report(&mut self, recipient: i64, report: &S::Report) -> Result<u64, OutboxError> {
-        let Scope { cluster, outbox, options, effects, repeated_time, .. } = &mut self.scope;
+        let Scope { cluster, outbox, options, effects, repeated_time, is_strict, .. } =
+            &mut self.scope;
         if repeated_time.is_some() {
             return effects.reports.pop_front().unwrap_or(Err(OutboxError::Unencodable));
         }
-        let bytes = effects.encode(options.report_codec, report).ok_or(OutboxError::Unencodable);
+        let bytes = effects
+            .encode(options.report_codec, report, *is_strict)
+            .ok_or(OutboxError::Unencodable);
         let result = bytes.and_then(|it| outbox.send(cluster, recipient, it));
         let result = result.map(i64::cast_unsigned);
         effects.reports.push_back(result);

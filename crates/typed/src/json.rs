@@ -1,6 +1,8 @@
 //! Parses floats in JSON exactly. `serde_json` may miss the nearest float of a long number, and
 //! must go on doing so for old logs. So a second parser reads the texts that have such a number.
 
+pub(crate) mod packed;
+
 use std::sync::LazyLock;
 
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -25,6 +27,11 @@ pub(crate) fn parse_if_rounded<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
     // The second parser would also accept comments and trailing commas.
     serde_json::from_slice::<IgnoredAny>(text).ok()?;
     serde_json_lenient::from_slice(text).ok()
+}
+
+/// Whether the second parser would drop digits that the program's types expect.
+pub(crate) fn may_lose_digits(text: &[u8]) -> bool {
+    *KEEPS_DIGITS && has_long_number(text)
 }
 
 /// Also looks into strings, because the keys of a map may be floats.

@@ -45,6 +45,7 @@ pub use {
     state::disk::{AnyDiskTable, DiskIndex, Scrutiny},
     state::indexed::{Entries, Has, Upkeep},
     state::json_rows::JsonRows,
+    state::messages::decode_data,
     state::table::AnyTable,
     state::{Field, Part, Stored, Unfit, derived, timers::AnyTimers},
 };

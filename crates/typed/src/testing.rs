@@ -12,7 +12,7 @@ use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
 use crate::runner::choices::{Declared, is_user};
-use crate::{Codec, Data, Events, Refusal, Reports, Service, Typed, decode, encode_request};
+use crate::{Codec, Data, Events, Refusal, Reports, Service, Typed, decode_data, encode_request};
 
 const SESSION: i64 = 1;
 
@@ -226,7 +226,7 @@ pub fn events_for<'a, S: Service + Events>(
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {
-    decode(bytes).unwrap_or_else(|cause| {
+    decode_data(bytes).unwrap_or_else(|cause| {
         let cause = Refusal::of_answer(bytes).map_or(cause, |it| it.to_string());
         panic!("{}: {cause}", bytes.escape_ascii())
     })

@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 use crate::Service;
 use crate::runner::choices::Declared;
-use crate::runner::conversion::path_in;
+use crate::runner::conversion::{CheckReport, REPORTS, path_in};
 use crate::runner::rules::Rules;
 
 type Function = Box<dyn Fn(Box<dyn Any>) -> Box<dyn Rules> + Send>;
@@ -21,6 +21,7 @@ pub(crate) struct Version {
     /// See [`Service::DROPPED`].
     pub(crate) dropped_in_pause: &'static [&'static str],
     pub(crate) declared: Declared,
+    pub(crate) check_report: CheckReport,
 }
 
 #[derive(Default)]
@@ -38,7 +39,8 @@ pub(crate) fn versions_of<S: Service>() -> Vec<Version> {
         previous.map(|it| (it.versions, it.migration)).unwrap_or_default();
     let new = || Box::new(S::default()) as Box<dyn Rules>;
     let (dropped_in_pause, declared) = (S::DROPPED, Declared::of::<S>());
-    versions.push(Version { number: S::RULES, new, migration, dropped_in_pause, declared });
+    let (number, check_report) = (S::RULES, S::check_kept_report as CheckReport);
+    versions.push(Version { number, new, migration, dropped_in_pause, declared, check_report });
     versions
 }
 
@@ -87,7 +89,8 @@ impl<S: Service> Previous<S> {
     }
 
     /// Names stored values that the migration may lose or change: `"orders.code"` for a field of
-    /// each row, and `"orders"` for a whole field of the state, or any value in it.
+    /// each row, and `"orders"` for a whole field of the state, or any value in it. Paths that
+    /// begin with `Report` name the same in the reports that are kept.
     #[must_use]
     pub fn dropping(mut self, paths: impl IntoIterator<Item = &'static str>) -> Self {
         self.migration.dropped.extend(paths);
@@ -97,7 +100,8 @@ impl<S: Service> Previous<S> {
     fn assert_no_field_is_lost(&self) {
         let Migration { function, dropped } = &self.migration;
         for path in dropped {
-            let is_known = self.fields.iter().any(|field| path_in(field, path).is_some());
+            let is_known =
+                self.fields.iter().chain([&REPORTS]).any(|field| path_in(field, path).is_some());
             assert!(
                 is_known,
                 "Previous::dropping names {path}: the previous state has no such field"

@@ -202,7 +202,7 @@ impl<S: Reports> Client<S> {
     pub async fn next_report_async(&self) -> Result<(u64, S::Report)> {
         loop {
             return match self.connection.receive_async().await? {
-                Received::Report { number, payload } => match typed::decode(&payload) {
+                Received::Report { number, payload } => match typed::decode_data(&payload) {
                     Ok(report) => Ok((number, report)),
                     Err(cause) => {
                         self.connection.hold_report(number);
@@ -233,7 +233,7 @@ fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
         Some(path) => Some(ClientError::UnknownField { path: path.into() }),
         None => Refusal::of_answer(bytes).map(ClientError::Refused),
     };
-    typed::decode(bytes).map_err(|cause| refusal().unwrap_or(ClientError::Decode(cause)))
+    typed::decode_data(bytes).map_err(|cause| refusal().unwrap_or(ClientError::Decode(cause)))
 }
 
 impl<S> From<ClusterConnection> for Client<S> {

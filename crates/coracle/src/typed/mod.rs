@@ -22,6 +22,17 @@
 //! #[derive(Default, coracle::typed::State)]
 //! struct Users(std::collections::HashMap<u64, String>);
 //! ```
+//!
+//! Nor does a variant that serde could never read:
+//!
+//! ```compile_fail,E0080
+//! #[derive(serde::Serialize, serde::Deserialize, coracle::typed::Data)]
+//! struct OrderId(u64);
+//!
+//! #[derive(serde::Serialize, serde::Deserialize, coracle::typed::Data)]
+//! #[serde(tag = "op")]
+//! enum Command { Cancel(OrderId) }
+//! ```
 
 mod client;
 

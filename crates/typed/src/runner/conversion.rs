@@ -1,5 +1,9 @@
 //! [`Conversion`]: reads records into fields of other types, and lists what gets lost.
 
+use std::mem::replace;
+
+use cluster_service::Outbox;
+
 use super::migration::is_same_type;
 use super::rules::Rules;
 use super::snapshot::EMPTY_TABLE;
@@ -9,6 +13,12 @@ use crate::{Scrutiny, Stored, Unfit};
 const LOSSES_MAX: usize = 32;
 /// An empty table, list or map, and `None`, in MessagePack.
 const EMPTY_RECORDS: [&[u8]; 4] = [EMPTY_TABLE, b"\x90", b"\x80", b"\xc0"];
+
+/// The kept reports, in the place of a field's name in a path.
+pub(crate) const REPORTS: &str = "Report";
+
+/// See [`State::check_kept_report`](crate::State::check_kept_report).
+pub(crate) type CheckReport = fn(&[u8], &[&str]) -> Result<(), Unfit>;
 
 /// Goes on after a loss, so that one refusal names all of them.
 pub(super) struct Conversion {
@@ -52,11 +62,36 @@ impl Conversion {
             }
             return Ok(());
         };
+        // After a loss the target has a part of the record.
+        self.list_losses(name, |paths| target.convert(record, replace(&mut is_first, true), paths))
+    }
+
+    /// Lists what a client of the new version would lose of the kept reports. Their bytes stay.
+    pub(super) fn read_reports(
+        &mut self,
+        outbox: &Outbox,
+        check: CheckReport,
+    ) -> Result<(), String> {
+        outbox.kept_reports().try_for_each(|(recipient, number, report)| {
+            self.list_losses(REPORTS, |paths| {
+                let result = if paths.contains(&"") { Ok(()) } else { check(report, paths) };
+                result.map_err(|Unfit { path, text }| Unfit {
+                    path: path.or_else(|| Some(String::new())),
+                    text: format!("the kept report {number} of recipient {recipient}: {text}"),
+                })
+            })
+        })
+    }
+
+    /// Repeats `convert`, which gets the paths that may be lost, until it finds no further loss.
+    fn list_losses(
+        &mut self,
+        name: &str,
+        mut convert: impl FnMut(&[&str]) -> Result<(), Unfit>,
+    ) -> Result<(), String> {
         loop {
             let paths = self.paths_in(name);
-            let Err(Unfit { path, text, .. }) = target.convert(record, is_first, &paths) else {
-                return Ok(());
-            };
+            let Err(Unfit { path, text, .. }) = convert(&paths) else { return Ok(()) };
             let cause = format!("{name}: {text}");
             match path.filter(|it| !paths.contains(&it.as_str())) {
                 Some(_) if self.losses.len() >= LOSSES_MAX => return Err(cause),
@@ -64,8 +99,6 @@ impl Conversion {
                 Some(path) => self.losses.push((format!("{name}.{path}"), cause)),
                 None => return Err(cause),
             }
-            // The target has a part of the record.
-            is_first = true;
         }
     }
 

@@ -3,6 +3,8 @@
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use cluster_service::Outbox;
+
 use super::conversion::Conversion;
 use super::rules::Rules;
 use super::snapshot::hash_fields;
@@ -28,6 +30,23 @@ pub(super) fn rehearse(
         return Ok(());
     }
     Err("this migration needs format 4: run `coracle activate` first".to_string())
+}
+
+/// Finds out whether a client of the last version reads the kept reports, and loses nothing.
+pub(super) fn check_reports(outbox: &Outbox, versions: &[Version]) -> Result<(), String> {
+    let [_, .., last] = versions else { return Ok(()) };
+    let dropped: Vec<_> =
+        versions[1..].iter().flat_map(|it| it.migration.dropped.clone()).collect();
+    let mut conversion = Conversion::new(&dropped, None);
+    catch_unwind(AssertUnwindSafe(|| conversion.read_reports(outbox, last.check_report)))
+        .unwrap_or_else(|panic| Err(panic_text(&*panic)))?;
+    let Some((cause, paths)) = conversion.losses(|_| false) else { return Ok(()) };
+    Err(format!(
+        "clients of rules {} would lose reports: {cause}; let the type read them, as by \
+         #[serde(default)] for a new field; or switch when their recipients have taken them; or \
+         give them up with Previous::dropping({paths:?})",
+        last.number
+    ))
 }
 
 /// The switch of format 3, whose results old logs depend on. It checks nothing.

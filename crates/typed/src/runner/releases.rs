@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use cluster_service::managed::{Managed as _, skipped_value};
 use cluster_service::{Cluster, TimerId};
 use runtime::point::is_bug_injected;
-use wire::cluster::rules::{Choices, Signal};
+use wire::cluster::rules::{Choices, DEFAULTS_FORMAT, Signal};
 
 use super::conversion::Conversion;
 use super::snapshot::find_tables;
@@ -60,7 +60,21 @@ impl Runner {
     }
 
     /// Refuses the start if a conversion has lost values that neither program nor operator named.
-    pub(super) fn check_pause(&self) -> Result<(), String> {
+    pub(super) fn check_pause(&mut self) -> Result<(), String> {
+        self.check_losses()?;
+        let version = self.versions.iter().find(|it| it.number == self.head.rules);
+        let Some((pause, version)) = self.pause.as_mut().zip(version) else { return Ok(()) };
+        let result = pause.conversion.read_reports(&self.outbox, version.check_report);
+        let result = result.and_then(|()| self.check_losses());
+        // Before format 9 an old log may go on after a conversion that has lost reports.
+        match self.pause.as_mut().filter(|_| self.head.format < DEFAULTS_FORMAT) {
+            Some(pause) => pause.objection = pause.objection.take().or_else(|| result.err()),
+            None => result?,
+        }
+        Ok(())
+    }
+
+    fn check_losses(&self) -> Result<(), String> {
         let Some(Pause { position, rules, conversion, .. }) = &self.pause else { return Ok(()) };
         let is_going_back = *rules > self.head.rules;
         let is_named =
@@ -105,6 +119,7 @@ impl Runner {
             if is_bug_injected("migration-not-rehearsed") {
                 return Ok(());
             }
+            migration::check_reports(&self.outbox, &self.versions[range.clone()])?;
             let is_activated = self.head.is_activated();
             self.while_spilling(|it| {
                 migration::rehearse(&mut it.service, &it.versions[range], is_activated)
@@ -139,7 +154,12 @@ impl Runner {
         } else {
             let range = self.range_to(rules)?;
             self.set_running(Some(position));
-            self.while_spilling(|it| migration::commit(&mut it.service, &it.versions[range]))
+            self.while_spilling(|it| {
+                if it.head.format >= DEFAULTS_FORMAT {
+                    migration::check_reports(&it.outbox, &it.versions[range.clone()])?;
+                }
+                migration::commit(&mut it.service, &it.versions[range])
+            })
         };
         if result.is_ok() {
             self.log_choices(rules, choices);

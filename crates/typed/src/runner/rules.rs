@@ -6,12 +6,13 @@ use cluster_service::disk::Visit;
 use cluster_service::{Query, StateHasher};
 use serde_json::json;
 
-use crate::codec::{EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, explain, text};
+use crate::codec::{EXPLAIN_COMMAND, EXPLAIN_QUERY, explain, text};
 use crate::context::Scope;
 use crate::service::ask_may_receive;
 use crate::state::Saved;
 use crate::state::derived::Types;
-use crate::unknown_fields::{Watched, decode_known};
+use crate::state::messages::decode_data;
+use crate::unknown_fields::decode_known;
 use crate::{Codec, Context, Data as _, Options, QueryContext, Refusal, Service, Stored};
 
 /// After [`Refusal::UnknownField`], the answer has the path of that field.
@@ -75,22 +76,24 @@ impl<S: Service> Rules for S {
 
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome {
         let decoded = decode_known(command, (scope.is_exact, scope.is_strict), answer)?;
-        let mut context = Context::new(scope);
+        let (is_strict, mut context) = (scope.is_strict, Context::new(scope));
         let result = self.execute(&mut context, decoded);
         context.note_answer(&result);
-        Codec::of(command).encode(&result, answer).map_err(|_| Refusal::Unencodable)
+        Codec::of(command).encode_data(&result, answer, is_strict).map_err(|_| Refusal::Unencodable)
     }
 
     fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome {
         let decoded = decode_known(query.message(), decoding, answer)?;
         let result = self.query(&QueryContext(*query), decoded);
-        Codec::of(query.message()).encode(&result, answer).map_err(|_| Refusal::Unencodable)
+        Codec::of(query.message())
+            .encode_data(&result, answer, decoding.1)
+            .map_err(|_| Refusal::Unencodable)
     }
 
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String> {
         let text = match query.strip_prefix(EXPLAIN_COMMAND) {
-            Some(command) => explain::<Watched<S::Command>>(command, is_exact),
-            None => explain::<Watched<S::Query>>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
+            Some(command) => explain::<S::Command>(command, is_exact),
+            None => explain::<S::Query>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
         };
         Some(text.unwrap_or_default())
     }
@@ -229,14 +232,14 @@ impl<S: Service> Rules for S {
     }
 
     fn command_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode::<Watched<S::Command>>(bytes).map(|it| text(&it.value))
+        decode_data::<S::Command>(bytes).map(|it| text(&it))
     }
 
     fn query_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode::<Watched<S::Query>>(bytes).map(|it| text(&it.value))
+        decode_data::<S::Query>(bytes).map(|it| text(&it))
     }
 
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode::<S::Answer>(bytes).map(|it| text(&it))
+        decode_data::<S::Answer>(bytes).map(|it| text(&it))
     }
 }

@@ -32,6 +32,10 @@ pub trait Data: Serialize + DeserializeOwned + Send + 'static {
     #[doc(hidden)]
     fn check_fields() {}
 
+    /// Whether the encoding is known to have no names, beside which a tag could stand.
+    #[doc(hidden)]
+    const IS_BARE: bool = false;
+
     /// The part of a decoded value that a step in its request has led to. With `is_content`, the
     /// step is one within the content of a variant.
     #[doc(hidden)]
@@ -89,12 +93,15 @@ pub trait Data: Serialize + DeserializeOwned + Send + 'static {
 
 /// Types without parts. The condition says when a value is plain.
 macro_rules! leaves {
-    ($($($type:ty),* => |$place:pat_param| $is_plain:expr $(, $read:ident)?;)*) => {$(
-        leaves!(@each [$($type),*] $place, $is_plain, ($($read)?));
+    ($($is_bare:literal: $($type:ty),* => |$place:pat_param| $is_plain:expr
+       $(, $read:ident)?;)*) => {$(
+        leaves!(@each [$($type),*] $is_bare, $place, $is_plain, ($($read)?));
     )*};
-    (@each [$($type:ty),*] $place:pat, $is_plain:expr, $read:tt) => {$(
+    (@each [$($type:ty),*] $is_bare:literal, $place:pat, $is_plain:expr, $read:tt) => {$(
         #[diagnostic::do_not_recommend]
         impl Data for $type {
+            const IS_BARE: bool = $is_bare;
+
             leaves!(@read $read);
 
             #[inline]
@@ -132,20 +139,24 @@ macro_rules! leaves {
 }
 
 leaves! {
-    bool, char, String, Box<str>, std::time::Duration => |_| true;
-    u8, u16, u32, u64, usize, i8, i16, i32, i64, isize => |_| true;
-    num::NonZeroU8, num::NonZeroU16, num::NonZeroU32, num::NonZeroU64 => |_| true;
-    num::NonZeroUsize => |_| true;
-    () => |place| !place.is_optional && !place.is_buffered, unit;
-    u128 => |place| !place.is_buffered, unsigned;
-    i128, serde_bytes::ByteBuf => |place| !place.is_buffered;
-    net::IpAddr, net::Ipv4Addr, net::Ipv6Addr => |place| !place.is_buffered;
+    true: bool, char, String, Box<str> => |_| true;
+    false: std::time::Duration => |_| true;
+    true: u8, u16, u32, u64, usize, i8, i16, i32, i64, isize => |_| true;
+    true: num::NonZeroU8, num::NonZeroU16, num::NonZeroU32, num::NonZeroU64 => |_| true;
+    true: num::NonZeroUsize => |_| true;
+    false: () => |place| !place.is_optional && !place.is_buffered, unit;
+    true: u128 => |place| !place.is_buffered, unsigned;
+    true: i128, serde_bytes::ByteBuf => |place| !place.is_buffered;
+    true: net::Ipv4Addr, net::Ipv6Addr => |place| !place.is_buffered;
+    false: net::IpAddr => |place| !place.is_buffered;
     // The encoding leaves out the scope and the flow of an address in IPv6.
-    net::SocketAddr => |_| false;
+    false: net::SocketAddr => |_| false;
 }
 
 #[diagnostic::do_not_recommend]
 impl Data for f32 {
+    const IS_BARE: bool = true;
+
     #[inline]
     fn copy_of_value(this: &Self) -> Option<Self> {
         Some(*this)
@@ -160,6 +171,8 @@ impl Data for f32 {
 
 #[diagnostic::do_not_recommend]
 impl Data for f64 {
+    const IS_BARE: bool = true;
+
     #[inline]
     fn copy_of_value(this: &Self) -> Option<Self> {
         Some(*this)
@@ -186,6 +199,8 @@ macro_rules! lists {
     ($([$($generics:tt)*] $type:ty $(where [$($bounds:tt)*])?, $length:expr, $copy:ident,
        $are_same:path, $keeps_order:literal, |$input:ident| $read:expr;)*) => {$(
         impl<$($generics)*> Data for $type $(where $($bounds)*)? {
+            const IS_BARE: bool = true;
+
             may_have_untagged_variants!(T);
 
             fn json_schema_of_type(types: &mut Types) -> Schema {

@@ -12,6 +12,7 @@ use super::hash::try_hash_of;
 pub use super::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant};
 use super::record::{Cursor, encoded};
 pub use super::schema::{FieldLayout, Layout, Schema, Style, Types, VariantLayout};
+pub use crate::Unfit;
 pub use crate::unknown_fields::parts::{Found, Parts, Step};
 use crate::{Codec, Data, Events, Reports};
 
@@ -103,6 +104,10 @@ impl<T: Events> Any<T> {
 
 #[allow(missing_docs)]
 impl<T: Reports> Any<T> {
+    pub fn check_report(report: &[u8], dropped: &[&str]) -> Result<(), Unfit> {
+        super::messages::check_report::<T::Report>(report, dropped)
+    }
+
     pub const fn has_reports() -> bool {
         true
     }
@@ -138,6 +143,10 @@ pub trait Fallback<T> {
 
     fn event_schema(_: &mut Types) -> Option<Schema> {
         None
+    }
+
+    fn check_report(_: &[u8], _: &[&str]) -> Result<(), Unfit> {
+        Ok(())
     }
 
     fn has_reports() -> bool {

@@ -84,6 +84,8 @@ macro_rules! integers {
 
         #[diagnostic::do_not_recommend]
         impl Data for Digits<$type> {
+            const IS_BARE: bool = true;
+
             fn read_stored_value(input: Input<'_>) -> Read<Self> {
                 <$type>::read_stored_value(input).map(Self)
             }

@@ -20,6 +20,8 @@ pub(crate) enum Note {
     DataKey(usize),
     /// A field of a flattened struct has read it.
     Taken(usize),
+    /// The key of some map is JSON within a text.
+    QuotedKey,
 }
 
 impl Note {

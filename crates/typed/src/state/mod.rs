@@ -8,10 +8,11 @@ pub(crate) mod hash;
 pub(crate) mod indexed;
 pub(crate) mod json_rows;
 mod loss;
+pub(crate) mod messages;
 pub(crate) mod pack;
 mod packing;
 mod reader;
-mod record;
+pub(crate) mod record;
 mod schema;
 pub(crate) mod table;
 pub(crate) mod timers;
@@ -41,6 +42,10 @@ pub trait State: Default + Send + 'static {
     /// Whether the derive sees that the type implements [`Reports`](crate::Reports).
     #[doc(hidden)]
     fn implements_reports() -> bool;
+
+    /// Whether a client of this version reads a kept report, and loses only the paths `dropped`.
+    #[doc(hidden)]
+    fn check_kept_report(report: &[u8], dropped: &[&str]) -> Result<(), Unfit>;
 
     /// `None` unless the derive sees that the type implements [`Events`](crate::Events).
     #[doc(hidden)]

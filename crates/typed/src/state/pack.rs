@@ -99,6 +99,12 @@ pub(crate) fn is_shallow<const LEVELS: usize>(mut bytes: &[u8]) -> bool {
     true
 }
 
+/// Whether any float is NaN or infinite.
+pub(crate) fn has_non_finite(bytes: &[u8]) -> bool {
+    let mut heads = std::iter::successors(head(bytes), |(_, rest)| head(rest));
+    heads.any(|it| matches!(it.0, Head::Float(number) if !number.is_finite()))
+}
+
 /// The items of an array.
 pub(crate) fn items(bytes: &[u8]) -> Option<Vec<&[u8]>> {
     let (Head::Array(count), mut rest) = head(bytes)? else { return None };

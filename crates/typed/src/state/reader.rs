@@ -3,7 +3,7 @@
 //! serde buffers what is tagged, untagged or flattened. Its buffer has no integers of 128 bits, and
 //! claims to be text, so that addresses, UUIDs and times expect another form than they wrote. It
 //! also takes the first untagged variant that fits at all. `derive(Data)` generates calls of this
-//! module, which gives each field its own bytes.
+//! module, which gives each field its own bytes. It also reads such [messages](super::messages).
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -11,11 +11,14 @@ use std::collections::BTreeSet;
 
 use rmp_serde::decode::{Deserializer, Error, ReadRefReader};
 use serde::{Deserialize, Serialize};
+use serde_json_lenient::de::SliceRead;
+use serde_json_lenient::{Deserializer as JsonReader, Error as JsonError};
 
 use super::loss::{Comparison, Note};
 use super::pack::{self, Entry, Head, NULL};
 use super::record::encoded;
 use crate::Data;
+use crate::json::{self, packed};
 
 /// Keeps the stack small. A deeper value is left to serde.
 const DEPTH_MAX: usize = 200;
@@ -43,6 +46,12 @@ impl Fault {
         self
     }
 
+    /// The position would be that within one value.
+    fn of_json(error: JsonError) -> Self {
+        let text = error.to_string();
+        Self::new(text.rsplit_once(" at line ").map_or(&*text, |it| it.0))
+    }
+
     pub(crate) fn into_text(mut self) -> String {
         self.path.reverse();
         match self.path.is_empty() {
@@ -58,6 +67,19 @@ pub struct Input<'a> {
     source: Source<'a>,
     depth: usize,
     notes: &'a RefCell<Vec<Note>>,
+    form: Form,
+}
+
+/// Where the bytes come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Stored,
+    /// A message in MessagePack.
+    Binary,
+    /// A message in JSON, as [`packed::to_packed`] has turned it.
+    Json,
+    /// The null that stands for a field which a message lacks.
+    Missing,
 }
 
 #[derive(Clone, Copy)]
@@ -85,12 +107,16 @@ pub struct Variant<T> {
 }
 
 impl<'a> Input<'a> {
-    pub(crate) const fn new(bytes: &'a [u8], notes: &'a RefCell<Vec<Note>>) -> Self {
-        Self { source: Source::Packed(bytes), depth: 0, notes }
+    pub(crate) const fn new(bytes: &'a [u8], notes: &'a RefCell<Vec<Note>>, form: Form) -> Self {
+        Self { source: Source::Packed(bytes), depth: 0, notes, form }
     }
 
     /// Reads a value whose structure is not known.
     pub fn parse<T: Deserialize<'static>>(self) -> Read<T> {
+        if self.form == Form::Json {
+            return T::deserialize(&mut JsonReader::from_reader(&*self.text()?))
+                .map_err(Fault::of_json);
+        }
         let bytes = self.bytes();
         T::deserialize(&mut Deserializer::new(&*bytes)).or_else(|error| {
             // In a flattened variant with several fields, serde writes the form for text.
@@ -103,8 +129,16 @@ impl<'a> Input<'a> {
     pub fn parse_with<T>(
         self,
         parse: impl FnOnce(&mut Deserializer<ReadRefReader<'_, [u8]>>) -> Result<T, Error>,
+        parse_json: impl FnOnce(&mut JsonReader<SliceRead<'_>>) -> Result<T, JsonError>,
     ) -> Read<T> {
-        parse(&mut Deserializer::from_read_ref(&*self.bytes())).map_err(Fault::new)
+        match self.form {
+            Form::Json => {
+                parse_json(&mut JsonReader::from_slice(&self.text()?)).map_err(Fault::of_json)
+            }
+            // serde does not call the function either, so such an `Option` is required.
+            Form::Missing => Err(Fault::new("no value")),
+            _ => parse(&mut Deserializer::from_read_ref(&*self.bytes())).map_err(Fault::new),
+        }
     }
 
     /// Reads a struct or a variant without fields.
@@ -223,7 +257,17 @@ impl<'a> Input<'a> {
     pub(crate) fn map<K: Data, V: Data, Map: FromIterator<(K, V)>>(self) -> Read<Map> {
         let entries = self.entries()?;
         entries.iter().for_each(|(key, _)| self.note(Note::data_key(key)));
-        entries.into_iter().map(|(key, value)| Ok((self.read(key)?, self.read(value)?))).collect()
+        entries.into_iter().map(|(key, value)| Ok((self.key(key)?, self.read(value)?))).collect()
+    }
+
+    /// In JSON each key is a text, so any other is written into one: `"7"`, or `"[1,2]"`.
+    fn key<K: Data>(self, key: &'a [u8]) -> Read<K> {
+        self.read(key).or_else(|fault| {
+            let text = pack::text(key).filter(|_| self.form == Form::Json);
+            let inner = text.and_then(|it| packed::to_packed(it.as_bytes())).ok_or(fault)?;
+            self.note(Note::QuotedKey);
+            Input { notes: &RefCell::default(), ..self }.read(&inner)
+        })
     }
 
     /// The decoder would read a negative number as a huge one.
@@ -265,10 +309,21 @@ impl<'a> Input<'a> {
         }
     }
 
+    fn text(self) -> Read<Vec<u8>> {
+        let text = packed::to_text(&self.bytes()).filter(|it| !json::may_lose_digits(it));
+        text.ok_or_else(|| Fault::new("a number would lose digits"))
+    }
+
     fn entries(self) -> Read<Vec<Entry<'a>>> {
-        match self.source {
-            Source::Packed(it) => pack::entries(it).ok_or_else(|| Fault::new("expected a map")),
-            Source::Rest(entries) => Ok(entries.to_vec()),
+        let entries = match self.source {
+            Source::Packed(it) => pack::entries(it).ok_or_else(|| Fault::new("expected a map"))?,
+            Source::Rest(entries) => return Ok(entries.to_vec()),
+        };
+        let mut seen = BTreeSet::new();
+        let mut names = entries.iter().filter_map(|it| pack::text(it.0));
+        match (self.form != Form::Stored).then(|| names.find(|it| !seen.insert(*it))).flatten() {
+            Some(name) => Err(Fault::new(format!("duplicate field `{name}`"))),
+            None => Ok(entries),
         }
     }
 
@@ -310,11 +365,17 @@ impl Fields<'_> {
             Key::Next(index) => (index, self.entries.pop().map(|it| it.1)),
             Key::Named(names) | Key::NamedLast(names) => {
                 let is_last = matches!(key, Key::NamedLast(_));
-                (names[0], names.iter().find_map(|it| remove(&mut self.entries, it, is_last)))
+                let mut all = names.iter().filter_map(|it| remove(&mut self.entries, it, is_last));
+                let bytes = all.next();
+                if self.input.form != Form::Stored && all.next().is_some() {
+                    return Err(Fault::new(format!("duplicate field `{}`", names[0])));
+                }
+                (names[0], bytes)
             }
         };
         let Some(bytes) = bytes else {
-            let null = self.input.part(Source::Packed(NULL))?;
+            let form = if self.input.form == Form::Stored { Form::Stored } else { Form::Missing };
+            let null = Input { form, ..self.input.part(Source::Packed(NULL))? };
             let value = default().or_else(|| read(null).ok());
             return value.ok_or_else(|| Fault::new(format!("missing field `{name}`")));
         };
@@ -344,6 +405,17 @@ impl Fields<'_> {
         }
         self.entries.retain(|(key, _)| !own.remove(*key));
         Ok(value)
+    }
+
+    /// Ends a type with `deny_unknown_fields`. What a stored value has left over is a loss instead,
+    /// which a release may allow.
+    pub fn close(self) -> Read<()> {
+        match self.entries.first().filter(|_| self.input.form != Form::Stored) {
+            Some((key, _)) => {
+                Err(Fault::new(format!("unknown field `{}`", pack::text(key).unwrap_or(""))))
+            }
+            None => Ok(()),
+        }
     }
 
     /// The value of a field that is never read.

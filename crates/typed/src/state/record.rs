@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::hash::try_hash_of;
 use super::loss::Comparison;
-use super::reader::Input;
+use super::reader::{Form, Input};
 use super::{Unfit, pack};
 use crate::Data;
 
@@ -63,11 +63,12 @@ impl<'a> Cursor<'a> {
     ) -> Result<T, Unfit> {
         let stored = pack::take(&mut self.rest).ok_or_else(Unfit::damaged)?;
         let notes = RefCell::default();
-        let (value, notes) = match (T::read_stored_value(Input::new(stored, &notes)), parsed) {
-            (Ok(value), _) => (value, notes.take()),
-            (Err(fault), Some(value)) if !fault.is_final => (value, Vec::new()),
-            (Err(fault), _) => return Err(Unfit::new(fault.into_text())),
-        };
+        let (value, notes) =
+            match (T::read_stored_value(Input::new(stored, &notes, Form::Stored)), parsed) {
+                (Ok(value), _) => (value, notes.take()),
+                (Err(fault), Some(value)) if !fault.is_final => (value, Vec::new()),
+                (Err(fault), _) => return Err(Unfit::new(fault.into_text())),
+            };
         let bytes = encoded(&value).map_err(Unfit::new)?;
         if bytes == stored {
             return Ok(value);

@@ -9,8 +9,9 @@ mod watch;
 
 use crate::codec::{decode_request, shorten};
 use crate::runner::rules::Decoding;
+use crate::state::messages::read_by_structure;
 use crate::{Data, Refusal};
-pub(crate) use watch::Watched;
+pub(crate) use watch::{Watched, is_buffered};
 
 /// A path quotes its request, so it keeps only this many characters at each end.
 const PATH_END_LENGTH: usize = 100;
@@ -22,10 +23,24 @@ pub(crate) fn decode_known<T: Data>(
     (is_exact, is_strict): Decoding,
     answer: &mut Vec<u8>,
 ) -> Result<T, Refusal> {
-    let Watched::<T> { value, ignored, is_buffered } =
-        decode_request(message, is_exact).map_err(|_| Refusal::Invalid)?;
+    let by_structure = || read_by_structure::<T>(message).and_then(Result::ok);
+    let Watched::<T> { value, ignored, is_buffered } = match decode_request(message, is_exact) {
+        Ok(watched) => watched,
+        Err(_) => {
+            let value = is_strict.then(by_structure).flatten().ok_or(Refusal::Invalid)?;
+            Watched { value, ignored: 0, is_buffered: true }
+        }
+    };
     if is_strict && (ignored > 0 || is_buffered) {
         let (path, tags) = parts::find_unknown(message, &value);
+        // Where its buffer fails, serde takes a later untagged variant, or a flattened `None`.
+        if path.is_some()
+            && let Some(value) = by_structure()
+            && let (None, tags) = parts::find_unknown(message, &value)
+            && ignored <= tags
+        {
+            return Ok(value);
+        }
         // The derive does not see into all types, but serde has passed over something there.
         let path = path.or_else(|| (ignored > tags).then(|| watch::locate::<T>(message, tags)));
         if let Some(path) = path {

@@ -45,6 +45,13 @@ pub(super) fn locate<T: DeserializeOwned>(message: &[u8], allowed: usize) -> Str
     track.path().iter().map(text).collect()
 }
 
+/// Whether serde uses its buffer before it accepts or refuses a message.
+pub(crate) fn is_buffered<T: DeserializeOwned>(message: &[u8]) -> bool {
+    let notes = Notes::allowing(usize::MAX);
+    reread(message, Watch(PhantomData::<T>, &notes));
+    notes.is_buffered.get()
+}
+
 struct Locate<'a, T>(&'a mut Track, Notes, PhantomData<T>);
 
 impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for Locate<'_, T> {

@@ -11,6 +11,7 @@ mod disk;
 mod edits;
 mod limits;
 mod member;
+mod messages;
 mod migrations;
 mod random;
 mod shop;
