@@ -11,6 +11,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
+use cluster::cluster_backup::Keep;
 use cluster::retention::config::BY;
 use cluster_service::ClusteredService;
 use node::{Config, Profile, Threads};
@@ -224,12 +225,16 @@ impl NodeConfiguration {
         // A standby's file may have the key for the time after its promotion.
         let has_gateway = gateway.listen.is_some() && standby_of.is_none();
         let gateway = has_gateway.then(|| start_gateway(&config, gateway)).transpose()?;
+        let directory = config.cluster.member.directory.clone();
         let mut node = match &standby_of {
             Some(members) => {
                 Node::launch_standby(config, (members, run.standby_interval), services, &run)?
             }
             None => Node::launch_with(config, services, authenticator, &ports, &run)?,
         };
+        // The launch of a new standby has recorded its period.
+        let has_period = || matches!(Keep::read(&ports.files, &directory), Ok(Keep::For(_)));
+        let growth = growth.filter(|_| standby_of.is_none() || !has_period());
         growth.iter().for_each(|warning| standby::report(warning));
         (node.change, node.gateway) = (change, gateway);
         node.monitor = Some(Monitor::start_with(&observer, &options, desk)?);
