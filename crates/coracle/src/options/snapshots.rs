@@ -14,8 +14,10 @@ pub fn growth_warning(
     is_typed: Option<bool>,
     may_log_purge: bool,
 ) -> Option<String> {
-    let snapshots = &config.cluster.snapshots;
-    let follows_log = may_log_purge && config.cluster.follows_logged_keep();
+    let (snapshots, storage) = (&config.cluster.snapshots, &config.archive.storage);
+    let levels = [storage.file_sync_level, storage.catalog_file_sync_level];
+    let is_synced = levels.iter().all(|level| level.kind().is_some());
+    let follows_log = may_log_purge && is_synced && snapshots.default_keep > 0;
     let is_purged = snapshots.keep > 0 || follows_log && is_typed == Some(true);
     let is_default = snapshots.default_schedule().is_some();
     let is_scheduled = snapshots.is_scheduled() || is_default && is_typed == Some(true);
@@ -27,7 +29,6 @@ pub fn growth_warning(
         (false, true) => ("nothing purges it", "keep_snapshots = 3".to_string()),
         (false, false) => ("nothing purges it", format!("keep_snapshots = 3, and {schedule}")),
     };
-    let is_synced = config.cluster.is_log_synced;
     let syncs = if is_synced { "" } else { "both sync levels of the archive to 1, " };
     let is_open = follows_log && is_typed.is_none();
     let condition = if is_open { "unless the cluster is typed and new, " } else { "" };
