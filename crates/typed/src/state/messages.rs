@@ -10,14 +10,28 @@ use super::reader::{Form, Input};
 use super::record::Cursor;
 use crate::codec::{DEPTH_MAX, decode, without_byte_order_mark};
 use crate::json::packed::to_packed;
+use crate::unknown_fields::parts::find_unknown;
 use crate::unknown_fields::{Watched, is_buffered};
 use crate::{Codec, Data};
 
 /// Like [`decode`], but also reads what serde cannot.
 pub fn decode_data<T: Data>(message: &[u8]) -> Result<T, String> {
-    // A request is decoded as `Watched`, so its decoder is then compiled only once.
-    let result = decode::<Watched<T>>(message).map(|it| it.value);
-    result.or_else(|cause| read_by_structure(message).and_then(Result::ok).ok_or(cause))
+    match decode::<Watched<T>>(message) {
+        Ok(it) if it.is_buffered && find_unknown(message, &it.value).0.is_some() => {
+            Ok(read_without_unknown(message, 0).unwrap_or(it.value))
+        }
+        Ok(it) => Ok(it.value),
+        Err(cause) => read_by_structure(message).and_then(Result::ok).ok_or(cause),
+    }
+}
+
+/// Another reading, after serde has dropped a field: where its buffer fails, it takes another
+/// untagged variant, or a flattened `None`. `ignored` counts the values that it has passed over
+/// outside its buffer, of which each has to be the tag of a struct.
+pub(crate) fn read_without_unknown<T: Data>(message: &[u8], ignored: usize) -> Option<T> {
+    let value = read_by_structure::<T>(message)?.ok()?;
+    let (path, tags) = find_unknown(message, &value);
+    (path.is_none() && ignored <= tags).then_some(value)
 }
 
 /// `None` if serde's verdict on the message stands.

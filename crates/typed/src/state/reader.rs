@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use rmp_serde::decode::{Deserializer, Error, ReadRefReader};
 use serde::{Deserialize, Serialize};
-use serde_json_lenient::de::SliceRead;
+use serde_json_lenient::de::{Read as JsonSource, SliceRead};
 use serde_json_lenient::{Deserializer as JsonReader, Error as JsonError};
 
 use super::loss::{Comparison, Note};
@@ -114,8 +114,7 @@ impl<'a> Input<'a> {
     /// Reads a value whose structure is not known.
     pub fn parse<T: Deserialize<'static>>(self) -> Read<T> {
         if self.form == Form::Json {
-            return T::deserialize(&mut JsonReader::from_reader(&*self.text()?))
-                .map_err(Fault::of_json);
+            return read_whole(JsonReader::from_reader(&*self.text()?), |it| T::deserialize(it));
         }
         let bytes = self.bytes();
         T::deserialize(&mut Deserializer::new(&*bytes)).or_else(|error| {
@@ -132,9 +131,7 @@ impl<'a> Input<'a> {
         parse_json: impl FnOnce(&mut JsonReader<SliceRead<'_>>) -> Result<T, JsonError>,
     ) -> Read<T> {
         match self.form {
-            Form::Json => {
-                parse_json(&mut JsonReader::from_slice(&self.text()?)).map_err(Fault::of_json)
-            }
+            Form::Json => read_whole(JsonReader::from_slice(&self.text()?), parse_json),
             // serde does not call the function either, so such an `Option` is required.
             Form::Missing => Err(Fault::new("no value")),
             _ => parse(&mut Deserializer::from_read_ref(&*self.bytes())).map_err(Fault::new),
@@ -426,6 +423,15 @@ impl Fields<'_> {
     pub(crate) fn plain<T: Data>(&mut self, key: Key) -> Read<T> {
         self.take(key, T::read_stored_value, || None, |_| false)
     }
+}
+
+/// Without the check of the end, `1.5` would be the `u128` 1.
+fn read_whole<'de, R: JsonSource<'de>, T>(
+    mut reader: JsonReader<R>,
+    parse: impl FnOnce(&mut JsonReader<R>) -> Result<T, JsonError>,
+) -> Read<T> {
+    let value = parse(&mut reader).map_err(Fault::of_json)?;
+    reader.end().map(|()| value).map_err(|_| Fault::new("expected an integer"))
 }
 
 /// Takes the value of the first or the last entry with a name.

@@ -124,9 +124,15 @@ fn an_unknown_field_is_named_at_any_depth_and_in_each_codec_with_names() {
 }
 
 #[test]
+fn an_untagged_variant_that_has_all_fields_is_taken_in_place_of_an_earlier_one() {
+    let request = br#"{"Untagged":{"size":1,"limit":2}}"#;
+    let limit = Command::Untagged(Untagged::Limit { size: 1, limit: 2 });
+    assert_eq!(decode_known(request, (true, true), &mut Vec::new()), Ok(limit));
+}
+
+#[test]
 fn a_field_that_serde_would_drop_for_another_reading_is_refused() {
     let path = |text: &str| refusal::<Command>(text.as_bytes(), true).unwrap();
-    assert_eq!(path(r#"{"Untagged":{"size":1,"limit":2}}"#), "Untagged.limit");
     assert_eq!(path(r#"{"Flat":{"id":1,"limit":2,"t":"Two","c":{"t":1}}}"#), "Flat.limit");
     assert_eq!(path(r#"{"ByNumber":{"7":{"op":"stop","x":0.12345678901234567}}}"#), "ByNumber.7.x");
     assert!(path(&format!(r#"{{"Labelled":{{"id":1,"{}":1}}}}"#, "x".repeat(9_000))).len() < 300);

@@ -9,7 +9,7 @@ mod watch;
 
 use crate::codec::{decode_request, shorten};
 use crate::runner::rules::Decoding;
-use crate::state::messages::read_by_structure;
+use crate::state::messages::{read_by_structure, read_without_unknown};
 use crate::{Data, Refusal};
 pub(crate) use watch::{Watched, is_buffered};
 
@@ -33,11 +33,8 @@ pub(crate) fn decode_known<T: Data>(
     };
     if is_strict && (ignored > 0 || is_buffered) {
         let (path, tags) = parts::find_unknown(message, &value);
-        // Where its buffer fails, serde takes a later untagged variant, or a flattened `None`.
         if path.is_some()
-            && let Some(value) = by_structure()
-            && let (None, tags) = parts::find_unknown(message, &value)
-            && ignored <= tags
+            && let Some(value) = read_without_unknown(message, ignored)
         {
             return Ok(value);
         }

@@ -103,7 +103,7 @@ impl Found<'_> {
 }
 
 /// Returns the path of the first unknown field, and the number of [tags](Found::Tag).
-pub(super) fn find_unknown(message: &[u8], value: &dyn Parts) -> (Option<String>, usize) {
+pub(crate) fn find_unknown(message: &[u8], value: &dyn Parts) -> (Option<String>, usize) {
     let mut result = Findings::default();
     reread(message, Walk(Found::Value(value), &mut result));
     (result.path, result.tags)

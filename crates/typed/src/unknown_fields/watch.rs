@@ -19,7 +19,7 @@ pub(crate) struct Watched<T> {
     /// How many values the type has passed over.
     pub(super) ignored: usize,
     /// Whether it has asked for a value of any kind, as serde does to fill its buffer.
-    pub(super) is_buffered: bool,
+    pub(crate) is_buffered: bool,
 }
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Watched<T> {
