@@ -388,7 +388,11 @@ mod tests {
         run.end_backup(false, Nanos::MAX);
         assert!(!run.has_history(host));
         let (parent, mut rng) = (run.identity_on(host), run.world.rng("test"));
-        run.fork_history(&mut rng)?;
+        // The operator does nothing at a moment when a follower lags.
+        while !run.has_forked(parent) {
+            assert!(run.world.elapsed() < RECOVERY_TIME_MAX);
+            run.fork_history(&mut rng)?;
+        }
         run.operate_for(Nanos::from_secs(5))?;
         assert!(run.has_forked(parent) && run.has_history(host));
         Ok(())
