@@ -259,6 +259,7 @@ fn a_part_that_fails_ends_the_node_and_is_named() {
     let mut settings = settings(&directory, Threads::Dedicated, free_ports(31_000));
     let channel = "aeron:udp?endpoint=no.such.host.invalid:9";
     settings.properties.push(("aeron.archive.control.channel".to_string(), channel.to_string()));
+    settings.properties.push(("coracle.encryption.mode".to_string(), "off".to_string()));
     let node = launch(&settings).unwrap();
     let Err(Halt::Failed(cause)) = node.wait() else { panic!("the node must fail") };
     assert!(cause.starts_with("archive: "), "{cause}");
