@@ -60,7 +60,8 @@ impl SimulationRun {
     /// The start of a log also moves when its member joins from a snapshot. That happens only in an
     /// election, so the check ignores moves across an election or a restart.
     pub(super) fn check_purges(&mut self) {
-        if self.plan.snapshots.keep == 0 && !self.plan.joins {
+        // The shop is typed, so its new cluster purges unasked if members can join.
+        if self.plan.snapshots.keep == 0 && !(self.plan.has_shop && self.plan.joins) {
             return;
         }
         let ports = |member: usize| self.world.ports(self.members[member].observer);
