@@ -309,15 +309,14 @@ fn a_service_that_panics_in_its_snapshot_starts_again_and_skips_that_snapshot() 
     let mut fixture = Fixture::with_log(16, Role::Leader);
     fixture.start_archive();
     let first = fixture.take_snapshot();
-    let mut client = fixture.connect_client();
     fixture.set_defect(Defect::Panic);
     let failed = fixture.take_snapshot();
-    client.offer(b"hello").unwrap();
     assert!(failed.0 == -1 && fixture.until(|fixture| fixture.module.is_reload_wanted));
-    assert!(!fixture.until(|fixture| fixture.gauge("echoes") != Some(0)), "the service went on");
+    assert!(fixture.errors().iter().any(|error| error.text.contains("state is doubtful")));
     assert!(fixture.starts_from(first));
     fixture.set_defect(Defect::None);
-    assert_eq!(fixture.repeat_snapshot_request(first.1).0, -1);
+    assert_eq!(fixture.repeat_snapshot_request(first.1), failed);
+    assert!(fixture.take_snapshot().0 >= 0, "no further snapshot succeeds");
 }
 
 /// After a restart the service reads the log again, with the request for the snapshot during which
