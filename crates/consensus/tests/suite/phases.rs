@@ -561,6 +561,10 @@ fn a_shutdown_takes_a_snapshot_closes_the_term_and_ends() {
     bench.record_all();
     bench.on_archive(ArchiveInput::SnapshotTaken { recording_id: Some(RecordingId(8)) });
     bench.tick(1);
+    assert_eq!(bench.core.halted(), None, "the record of the snapshot is not durable yet");
+    bench.peers();
+    bench.tick(1);
+    bench.tick(1);
     assert_eq!(bench.core.halted(), Some(&Halt::Terminated));
     let end = PeerAction::Persist(Persist::EndTerm { term: term(0), end: Position(192) });
     assert!(bench.peers().contains(&end));
