@@ -81,7 +81,7 @@ impl SimulationRun {
             FaultKind::RestartBackup => self.restart_backup(rng),
             FaultKind::DeposeLeader => self.depose_leader(event.number),
             FaultKind::DistantFollower => self.delay_follower(event.number),
-            _ if FaultKind::THREATS.contains(&kind) => return self.threaten(event, member, rng),
+            _ if FaultKind::THREATS.contains(&kind) => self.threaten(event, member, rng),
             FaultKind::SlowQuery => self.order_slow_query(rng),
             FaultKind::Activate => self.activate(),
             FaultKind::FragileRow => self.add_fragile_row(event.number, member, rng),
@@ -92,16 +92,15 @@ impl SimulationRun {
         Ok(())
     }
 
-    fn threaten(&mut self, event: FaultEvent, member: usize, rng: &mut Rng) -> Result<(), Failure> {
+    fn threaten(&mut self, event: FaultEvent, member: usize, rng: &mut Rng) {
         match event.kind {
             FaultKind::StepClock => self.step_clock(event.number, member, rng),
             FaultKind::LongOutage => self.begin_long_outage(rng),
             FaultKind::DisksInTurn => self.plan_new_disks(rng),
             FaultKind::ForeignFeed => self.mix_up_feeds(member, rng),
-            FaultKind::OlderCopy => return self.start_from_older_copy(member, rng),
+            FaultKind::OlderCopy => self.due_copy = Some((member, rng.clone())),
             kind => self.damage_all(kind, rng),
         }
-        Ok(())
     }
 
     fn inject_power_cut(&mut self, member: usize, rng: &mut Rng) {

@@ -16,26 +16,33 @@ const START_TIME_MAX: Nanos = Nanos::from_secs(3);
 const REPORT_TIME: Nanos = Nanos::from_millis(250);
 
 impl SimulationRun {
+    /// Begins the fault that is due, if all members are ready, sync, and have the present program.
+    pub(super) fn start_due_copy(&mut self) -> Result<(), Failure> {
+        let is_possible = self.due_copy.is_some()
+            && self.plan.sync != SyncLevel::None
+            && self.plan.listed_member_count() == self.members.len()
+            && !self.plan.resizes
+            && self.earlier_members.is_empty()
+            && self.releases.is_idle()
+            && self.members.iter().all(|it| it.options.is_none())
+            && (0..self.members.len()).all(|it| self.may_operator_replace(it));
+        let Some(leader) = self.checker.leader().filter(|_| is_possible) else { return Ok(()) };
+        let Some((member, mut rng)) = self.due_copy.take() else { return Ok(()) };
+        self.start_from_older_copy(member, leader, &mut rng)
+    }
+
     /// Lets the smallest quorum commit entries, and takes them from one of its members. The others
     /// of that quorum run until that member has started, and are then often killed. The members
     /// that lack the entries are a quorum too, and must not elect a leader.
     ///
     /// No other fault begins meanwhile, because only a reachable member can tell what is missing.
-    pub(super) fn start_from_older_copy(
+    fn start_from_older_copy(
         &mut self,
         member: usize,
+        leader: usize,
         rng: &mut Rng,
     ) -> Result<(), Failure> {
         let all = 0..self.members.len();
-        let is_plain = self.plan.sync != SyncLevel::None
-            && self.plan.listed_member_count() == all.len()
-            && self.earlier_members.is_empty()
-            && self.releases.is_idle()
-            && self.members.iter().all(|it| it.options.is_none() && !it.has_lost_disk);
-        let is_sound = all.clone().all(|it| self.may_operator_replace(it));
-        let Some(leader) = self.checker.leader().filter(|_| is_plain && is_sound) else {
-            return Ok(());
-        };
         let mut behind: Vec<_> = all.clone().filter(|&it| it != member && it != leader).collect();
         rng.shuffle(&mut behind);
         behind.truncate(all.len() - self.plan.quorum());
@@ -48,10 +55,11 @@ impl SimulationRun {
             self.members[other].start_at = Nanos::MAX;
         }
         self.run(draw_duration(rng, 100, 1_000))?;
-        let has_more = self.checker.views()[member].commit > before.append + (1 << 10);
+        let has_more = self.checker.views()[member].commit > before.append + 256;
         self.run(REPORT_TIME)?;
         behind.iter().for_each(|&other| self.members[other].start_at = Nanos(0));
         if !has_more || !self.are_undisturbed(&quorum, before.term) {
+            self.due_copy = rng.chance(0.5).then(|| (member, rng.clone()));
             return Ok(());
         }
         self.end_member(member, 0, rng, World::kill);

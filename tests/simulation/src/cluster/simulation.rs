@@ -96,6 +96,8 @@ pub(super) struct SimulationRun {
     pub(super) clock_steps: Vec<(HostId, Nanos)>,
     /// The members that get an empty disk, the last one first.
     pub(super) due_disks: Vec<usize>,
+    /// The member that starts from an older copy as soon as the cluster is sound.
+    pub(super) due_copy: Option<(usize, Rng)>,
     /// Whether the operator ends each suspension. One that was in doubt may take effect late.
     pub(super) resumes: bool,
     /// How often each fault was injected, in the order of [`FaultKind::ALL`].
@@ -202,6 +204,7 @@ impl SimulationRun {
             releases: Releases::default(),
             clock_steps: Vec::new(),
             due_disks: Vec::new(),
+            due_copy: None,
             resumes: false,
             fault_counts: vec![0; FaultKind::ALL.len()],
         };
@@ -230,6 +233,7 @@ impl SimulationRun {
                 self.inject(event)?;
             }
             self.replace_due_disk();
+            self.start_due_copy()?;
             self.resize_if_due();
             self.begin_due_release()?;
             self.request_snapshot_if_due();
