@@ -75,6 +75,7 @@ def test_two_users_buy_seats_in_browsers_while_the_leader_is_killed(lab: Lab) ->
     start_shop(lab)
     flags = [f"--jwt-issuer={site}", "--jwt-audience=tickets", f"--origins={site}"]
     url = lab.gateway("--key-file=keys/web.key", *flags)
+    until(lambda: http.get(f"{site}/token?user=admin").is_success)
     add_show(url, http.get(f"{site}/token?user=admin").text, seats=40)
     start_worker(lab, "payer.py", "payer", site)
     address = f"{site}/?gateway={url.split(':')[2]}&user="
