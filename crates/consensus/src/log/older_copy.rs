@@ -57,7 +57,7 @@ impl Reminders {
     }
 
     fn entry(&mut self, Seat { member, incarnation }: Seat) -> &mut Stored {
-        let stored = self.stored.entry(member).or_insert(Stored::nothing(incarnation));
+        let stored = self.stored.entry(member).or_insert_with(|| Stored::nothing(incarnation));
         if stored.incarnation != incarnation {
             *stored = Stored::nothing(incarnation);
         }
