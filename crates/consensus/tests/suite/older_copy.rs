@@ -1,8 +1,6 @@
 //! Tests of a member that starts from an older copy of its directory: the rules H5 and H6 of
 //! docs/internals/election.md.
 
-#![allow(clippy::unwrap_used)] // Helpers of tests.
-
 use consensus::{
     ElectionState, Extension, Incarnation, Loss, MemberId, Observation, PeerAction, Persist,
     Recovery,
@@ -48,9 +46,9 @@ fn receive(bench: &mut Bench, reports: &[ProgressReport]) {
 fn next_report(bench: &mut Bench, to: MemberId) -> ProgressReport {
     bench.tick(400);
     bench.core.handle_extension(at(bench.ms), Extension::Observation(&Observation::default()));
-    let mut sent = None;
-    bench.core.drain_progress_reports(|id, report| sent = sent.or((id == to).then_some(report)));
-    sent.unwrap()
+    let mut sent = Vec::new();
+    bench.core.drain_progress_reports(|id, report| sent.extend((id == to).then_some(report)));
+    sent[0]
 }
 
 #[test]
