@@ -66,7 +66,33 @@ impl World {
         self.ballot(out, state, candidate, voter + 1);
         if let Some(request) = self.vote_request(state, candidate, voter) {
             self.deliver_vote_request(out, state, (candidate, voter, request), true);
+            self.vote_despite_loss(out, state, (candidate, voter, request));
         }
+    }
+
+    /// A member with a loss may vote once all others have reported (H1). The worst reports are old
+    /// ones, in which the others have empty logs.
+    fn vote_despite_loss(
+        &mut self,
+        out: &mut Successors,
+        state: &State,
+        ballot: (usize, usize, u32),
+    ) {
+        let voter = ballot.1;
+        if self.member(state, voter).node.core.loss().is_none()
+            || self.election_state(state, voter) != ElectionState::Canvass
+        {
+            return;
+        }
+        let (mark, mut state) = (out.mark(), *state);
+        for id in self.startup_messages(&state, voter, false) {
+            let outcomes = self.outcomes(&state, voter, EventKey::Deliver(id));
+            let Some(first) = outcomes.into_iter().next() else { break };
+            self.extend_path(out, &state, &first);
+            state = first.state;
+        }
+        self.deliver_vote_request(out, &state, ballot, true);
+        out.rewind(mark);
     }
 
     fn vote_request(&self, state: &State, candidate: usize, voter: usize) -> Option<u32> {
