@@ -79,7 +79,7 @@ pub trait ClusteredService: Send {
     /// Whether clients may put several numbered messages into one entry of the log, which then
     /// carries about twice as many short ones. The service still gets each message by itself, with
     /// a position of its own. The result must never change, unless a snapshot follows the last
-    /// batch: see docs/services/deduplication.md, "Batches".
+    /// batch: see docs/bytes/deduplication.md, "Batches".
     fn accepts_batches(&self) -> bool {
         false
     }

@@ -60,7 +60,7 @@ struct ClusterTest {
     /// Run the scenario in this file. With --count, run its settings and faults with each seed.
     #[arg(long, value_name = "FILE", value_parser = scenarios::read)]
     scenario: Option<scenarios::ScenarioFile>,
-    /// Inject this bug, and pass only if the test finds it. docs/internals/known-bugs.md lists the
+    /// Inject this bug, and pass only if the test finds it. xtask/bugs.md lists the
     /// bugs.
     #[arg(long, alias = "plant", value_name = "BUG", value_parser = parse_bug)]
     inject: Option<cluster::InjectedBug>,

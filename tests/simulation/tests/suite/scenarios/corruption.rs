@@ -1,5 +1,5 @@
 //! Scenarios of corrupt files and misdirected writes. Test names begin with the ids that
-//! docs/internals/scenarios.md lists: `s_55` is S-55.
+//! README.md lists: `s_55` is S-55.
 //!
 //! In the totals, `losses` counts logs that were truncated because of damage.
 

@@ -1,5 +1,5 @@
 //! Scenarios of elections and terms. Test names begin with the ids that
-//! docs/internals/scenarios.md lists: `s_01` is S-1. The leader heartbeat timeout is 400 ms.
+//! README.md lists: `s_01` is S-1. The leader heartbeat timeout is 400 ms.
 
 use coracle_simulation::cluster::FaultKind;
 use coracle_simulation::cluster::fixture::Fixture;

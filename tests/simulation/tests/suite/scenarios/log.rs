@@ -1,5 +1,5 @@
 //! Scenarios of the log, of disks and of catch-up. Test names begin with the ids that
-//! docs/internals/scenarios.md lists: `s_26` is S-26.
+//! README.md lists: `s_26` is S-26.
 
 use coracle_simulation::cluster::fixture::Fixture;
 use coracle_simulation::cluster::{Failure, FaultKind};

@@ -1,5 +1,5 @@
 //! Scenarios of lost or misplaced files: purged logs, missing votes, directories of other members.
-//! Test names begin with the ids that docs/internals/scenarios.md lists: `s_31` is S-31.
+//! Test names begin with the ids that README.md lists: `s_31` is S-31.
 
 use archive_client::SourceLocation;
 use coracle_simulation::cluster::fixture::Fixture;

@@ -1,5 +1,5 @@
 //! Scenarios of services that fail, are not deterministic or lag behind, and of members with two
-//! services. Test names begin with the ids that docs/internals/scenarios.md lists: `s_36` is S-36.
+//! services. Test names begin with the ids that README.md lists: `s_36` is S-36.
 //!
 //! `Fixture::poison` makes the services of some members fail at the next client message, and at the
 //! same message again after each restart. With an empty list it ends this fault.

@@ -1,5 +1,5 @@
 //! Scenarios of snapshots, timers, clients and clocks. Test names begin with the ids that
-//! docs/internals/scenarios.md lists: `s_69` is S-69.
+//! README.md lists: `s_69` is S-69.
 
 use coracle_simulation::cluster::fixture::Fixture;
 

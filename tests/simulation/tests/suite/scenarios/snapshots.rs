@@ -1,4 +1,4 @@
-//! Scenarios of missing snapshots. Test names begin with the id that docs/internals/scenarios.md
+//! Scenarios of missing snapshots. Test names begin with the id that README.md
 //! lists: `s_77` is S-77.
 
 use coracle_simulation::cluster::fixture::Fixture;
