@@ -8,6 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::clients::output_of;
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Builds the binary and the packages for this machine's architecture. Returns their paths, which
@@ -77,6 +79,12 @@ fn install(source: &Path, destination: &Path, mode: &str) -> Result<(), String> 
 fn install_text(text: &str, destination: &Path) -> Result<(), String> {
     install(Path::new("/dev/null"), destination, "644")?;
     fs::write(destination, text).map_err(|error| format!("{}: {error}", destination.display()))
+}
+
+/// Writes the list of the libraries and their licences into the directory `documents`.
+fn install_licences(root: &Path, documents: &Path) -> Result<(), String> {
+    let list = output_of(Command::new("bash").arg(root.join(".ci/licences")))?;
+    install_text(&list, &documents.join("licences.md"))
 }
 
 fn execute(command: &mut Command) -> Result<(), String> {

@@ -11,7 +11,7 @@ use crate::keys::KEYS;
 /// Precedes each generated table, which ends at the next empty line.
 const MARK: &str = "<!-- Generated: see CONTRIBUTING.md. -->\n\n";
 
-pub(crate) fn assert_tables(page: &str, tables: impl IntoIterator<Item = String>) {
+fn assert_tables(page: &str, tables: impl IntoIterator<Item = String>) {
     let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference");
     let path = docs.join(page).with_extension("md");
     let text = std::fs::read_to_string(&path).unwrap();
@@ -29,7 +29,7 @@ pub(crate) fn assert_tables(page: &str, tables: impl IntoIterator<Item = String>
     assert!(text == expected, "{} is out of date: {command}", path.display());
 }
 
-pub(crate) fn table_of<const N: usize>(
+fn table_of<const N: usize>(
     head: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
@@ -87,15 +87,27 @@ fn the_page_of_properties_follows_their_declarations() {
     assert_tables("properties", [table_of(["property", "default", "key", "meaning"], rows)]);
 }
 
-#[test]
-fn the_page_of_counters_follows_the_table() {
-    let tables = sections().map(|mut rows| {
+/// Each of `metrics` has a name, its labels and its meaning. A metric that shows a counter stands
+/// in the row of that counter, and the last table has the others.
+#[cfg(feature = "gateway")]
+pub(crate) fn assert_counters_and_metrics(mut metrics: Vec<[String; 3]>) {
+    let mut cells = |row: &CounterRow| {
+        let metric = match row.metric {
+            "" => String::new(),
+            name => {
+                let index = metrics.iter().position(|it| it[0] == format!("`coracle_{name}`"));
+                let [name, ..] = metrics.remove(index.expect(name));
+                name
+            }
+        };
+        [row.type_id.0.to_string(), code([row.label]), metric, row.meaning.into()]
+    };
+    let counters = sections().map(|mut rows| {
         rows.sort_by_key(|row| row.type_id);
-        let cells =
-            |row: &CounterRow| [row.type_id.0.to_string(), code([row.label]), row.meaning.into()];
-        table_of(["type", "label begins with", "value"], rows.into_iter().map(cells))
+        table_of(["type", "label begins with", "metric", "value"], rows.into_iter().map(&mut cells))
     });
-    assert_tables("counters", tables);
+    let others = table_of(["metric", "further labels", "value"], metrics);
+    assert_tables("counters", counters.into_iter().chain([others]));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{VERSION, cargo, execute, install, install_text};
+use super::{VERSION, cargo, execute, install, install_licences, install_text};
 
 /// Its number changes only if programs have to be compiled again. A plain `cargo build` sets no
 /// soname, because it creates no file with this name.
@@ -29,9 +29,10 @@ pub(super) fn build(root: &Path, output: &Path) -> Result<PathBuf, String> {
     install_text(&pkg_config(), &libraries.join("pkgconfig/coracle_client.pc"))?;
     let header = "include/coracle_client.h";
     install(&root.join("crates/c").join(header), &content.join(header), "644")?;
-    for file in ["LICENSE-APACHE", "LICENSE-MIT", "docs/reference/licences.md"] {
-        install(&root.join(file), &documents.join(file.trim_start_matches("docs/")), "644")?;
+    for file in ["LICENSE-APACHE", "LICENSE-MIT"] {
+        install(&root.join(file), &documents.join(file), "644")?;
     }
+    install_licences(root, &documents)?;
 
     let archive = output.join(format!("{name}.tar.gz"));
     let mut pack = Command::new("tar");

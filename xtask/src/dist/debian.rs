@@ -4,16 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{VERSION, execute, install, install_text};
+use super::{VERSION, execute, install, install_licences, install_text};
 use crate::clients::output_of;
 
 const DOCUMENTS: &str = "usr/share/doc/coracle";
 
 /// Files of the repository that the package installs, each with its path below [`DOCUMENTS`].
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 5] = [
     ("README.md", "README.md"),
     ("CHANGELOG.md", "NEWS"),
-    ("docs/reference/licences.md", "licences.md"),
     ("docs/deployment/orders.service", "examples/orders.service"),
     ("docs/monitoring/alerts.yml", "examples/alerts.yml"),
     ("docs/monitoring/grafana-dashboard.json", "examples/grafana-dashboard.json"),
@@ -54,6 +53,7 @@ impl Package {
         for (file, name) in FILES {
             install(&root.join(file), &documents.join(name), "644")?;
         }
+        install_licences(root, &documents)?;
         let licence = fs::read_to_string(root.join("LICENSE-MIT"));
         let licence = licence.map_err(|error| format!("LICENSE-MIT: {error}"))?;
         install_text(&copyright(&licence), &documents.join("copyright"))?;

@@ -1,6 +1,5 @@
 //! A client and a service that use the first version of the message format. Its messages have
-//! neither epochs nor marks: see
-//! docs/reference/earlier-builds.md, "Versions of the message format".
+//! neither epochs nor marks: see `wire::numbered`.
 
 use std::collections::BTreeMap;
 

@@ -367,7 +367,6 @@ mod tests {
     use super::super::status::{Follower, ServiceStatus};
     use super::super::streams::tests::record;
     use super::*;
-    use crate::reference::{assert_tables, code, table_of};
 
     fn metrics_of(records: Vec<CounterRecord>) -> String {
         let mut status = Status::default();
@@ -443,7 +442,9 @@ mod tests {
 
     #[cfg(feature = "gateway")]
     #[test]
-    fn the_reference_has_every_metric() {
+    fn the_reference_has_every_counter_and_metric() {
+        use crate::reference::{assert_counters_and_metrics, code};
+
         let text = all_metrics();
         let rows = text.split("# HELP ").skip(1).map(|family| {
             let lines: Vec<_> = family.lines().collect();
@@ -457,7 +458,7 @@ mod tests {
             of_gateway.map(|(name, label, help)| [code([&*name]), code([label]), help.into()]);
         let mut rows: Vec<_> = rows.chain(of_gateway).collect();
         rows.sort_by_key(|row| row[0].trim_matches('`').to_string());
-        assert_tables("metrics", [table_of(["metric", "further labels", "value"], rows)]);
+        assert_counters_and_metrics(rows);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Messages with and without epochs, and snapshots of the resulting states. Clients with the first
-//! version of the message format have no epochs: see docs/reference/earlier-builds.md.
+//! version of the message format have no epochs: see `wire::numbered`.
 
 use super::*;
 use wire::numbered::{HEADER_LENGTH, MARKED_HEADER_LENGTH};

@@ -1,5 +1,4 @@
-//! Hand-written scenarios on the simulated cluster: see
-//! README.md.
+//! Hand-written scenarios on the simulated cluster: see README.md.
 //!
 //! The fixture checks all invariants of the simulation test after each step. `Fixture::finish` ends
 //! all faults, and checks that the cluster recovers. Settings have the format of scenario files,
