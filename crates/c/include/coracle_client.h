@@ -1,6 +1,6 @@
 /*
  * A client of a Coracle cluster. It follows the leader, replaces lost sessions, and has each
- * message executed exactly once. docs/clients/clients.md is its manual.
+ * message executed exactly once. docs/clients/c.md is its manual.
  *
  * Any number of threads may use a connection at the same time. A forked child process must open
  * its own connection. No function keeps a pointer that the caller has passed. The threads of the

@@ -1,5 +1,5 @@
 //! [`ClusterConnection`]: a client of a cluster that needs only the names of the members.
-//! docs/clients/clients.md is its manual. The crate `coracle` calls this one `connection`.
+//! docs/bytes/client.md is its manual. The crate `coracle` calls this one `connection`.
 //!
 //! ```text
 //! callers <--> mailbox <--> agent: exchange <--> session <--> driver <--> cluster

@@ -1,6 +1,6 @@
 //! Version 2 of a ledger, which replaces version 1 while the cluster keeps serving
-//! (docs/services/service-versions.md). It also sends reports that must arrive
-//! (docs/services/reports.md).
+//! (docs/bytes/versions.md). It also sends reports that must arrive
+//! (docs/bytes/reports.md).
 //!
 //! | | version 1 | version 2 |
 //! |---|---|---|

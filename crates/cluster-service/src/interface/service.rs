@@ -97,7 +97,7 @@ pub trait ClusteredService: Send {
         true
     }
 
-    /// Answers a query: a read that does not go through the log (docs/services/queries.md). Append
+    /// Answers a query: a read that does not go through the log (docs/bytes/queries.md). Append
     /// the answer to `answer`. It may be as long as the answer to a numbered message.
     ///
     /// Only the member that the client asked calls this method, between events of the log or steps
@@ -193,7 +193,7 @@ pub trait ClusteredService: Send {
         false
     }
 
-    /// A hash of the replicated state, which the members compare: see docs/services/state-hash.md
+    /// A hash of the replicated state, which the members compare: see docs/bytes/state-hash.md
     /// and [`StateHasher`](crate::StateHasher). With `None`, nothing is compared.
     ///
     /// The container calls this method about once a second under load, after the last event of a

@@ -1,5 +1,5 @@
 //! [`Outbox`]: keeps the reports of a service until their recipients have acknowledged them.
-//! docs/services/reports.md is its manual, and `ReportReceiver` in `cluster-client` is the client's
+//! docs/bytes/reports.md is its manual, and `ReportReceiver` in `cluster-client` is the client's
 //! part.
 //!
 //! A report is a message from the service to a client. Reports must not get lost. The outbox

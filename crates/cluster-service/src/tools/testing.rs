@@ -15,7 +15,7 @@ use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, T
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 
 /// Calls a service as a container on the leader would, and records what the service does.
-/// docs/services/testing.md ("Testing without a cluster") has an example, and lists the differences
+/// docs/bytes/testing.md ("Testing without a cluster") has an example, and lists the differences
 /// from a real cluster.
 pub struct TestCluster<S> {
     /// The service under test.

@@ -1,6 +1,6 @@
 //! Tests the test kit with services such as users write: each bug must be found and explained, and
 //! each correct service must pass. With `--nocapture` the tests print the reports of
-//! docs/services/testing.md.
+//! docs/bytes/testing.md.
 
 // The variants with bugs use clocks, threads and hash maps, which services must not use.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]

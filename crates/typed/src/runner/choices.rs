@@ -55,7 +55,7 @@ impl Declared {
         }
         Err(format!(
             "rules {rules} send reports, and do not say who may receive them: implement \
-             Service::may_receive (docs/services/typed.md)"
+             Service::may_receive (docs/services/reports.md)"
         ))
     }
 }
