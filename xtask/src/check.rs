@@ -35,7 +35,7 @@ pub(crate) enum Check {
         #[arg(long)]
         long: bool,
         /// Run all tests, and write the number of passed tests into the table in
-        /// docs/reference/aeron.md.
+        /// tests/interop/README.md.
         #[arg(long)]
         table: bool,
         /// Use this jar of Aeron 1.51 or later, and also run the tests that need such a release.

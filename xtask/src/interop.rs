@@ -6,7 +6,7 @@ use crate::check::{NOT_RUN, Outcome, Verdict};
 use crate::programs::{INTEROP, run_lines};
 
 /// Runs the tests whose names contain one of `names`, or all. `long` includes tests that take
-/// minutes; `table` writes the table in docs/reference/aeron.md; `jar` is a later release of Aeron.
+/// minutes; `table` writes the table in tests/interop/README.md; `jar` is a later release of Aeron.
 pub(crate) fn run(long: bool, table: bool, jar: Option<&Path>, names: &[String]) -> Outcome {
     let flags = [(long, "--long"), (table, "--table")];
     let flags = flags.iter().filter(|flag| flag.0).map(|flag| flag.1.to_string());

@@ -1,5 +1,5 @@
 //! Launches a standby: a [`backup`] that also runs the cluster's services on its copy of the log.
-//! docs/operating/backup.md describes its use.
+//! docs/operating/standby.md describes its use.
 
 use cluster::cluster_backup::{self, Report};
 use cluster_service::{ClusteredService, Container, MarkFileError};

@@ -1,4 +1,4 @@
-//! A program that reads the state of its service on a standby (docs/operating/backup.md). The
+//! A program that reads the state of its service on a standby (docs/operating/standby.md). The
 //! service counts messages, and another thread prints the count whenever it has changed. The same
 //! program runs as a member and as its standby:
 //!

@@ -63,7 +63,7 @@ struct TestContext {
 /// A named test. Its function returns a summary, or the reason of the failure.
 struct Test {
     name: &'static str,
-    /// The cells of the table in docs/reference/aeron.md that this test covers.
+    /// The cells of the table in tests/interop/README.md that this test covers.
     covers: &'static [Cell],
     /// Whether the test takes minutes. Such a test runs only with `--long`, or if an argument names
     /// it.
@@ -134,7 +134,7 @@ fn all() -> impl Iterator<Item = &'static Test> {
 struct Arguments {
     /// Whether to run long tests as well.
     is_long: bool,
-    /// Whether to write the table in docs/reference/aeron.md. This runs all tests, also the long
+    /// Whether to write the table in tests/interop/README.md. This runs all tests, also the long
     /// ones.
     writes_table: bool,
     /// The jar of a later release of Aeron, to use in place of [`java::VERSION`].

@@ -38,7 +38,7 @@ pub(crate) const TESTS: &[Test] = &[
     long("three_aeron_members_survive_5_kills", &[], |context| mixed(context, [Aeron; 3], 5)),
 ];
 
-/// Cells of the table in docs/reference/aeron.md that each test of a mixed cluster covers: in each
+/// Cells of the table in tests/interop/README.md that each test of a mixed cluster covers: in each
 /// of these tests, both sides lead at least once.
 const BOTH: &[Cell] =
     &[(Interface::Members, CoracleWithAeron), (Interface::Members, AeronWithCoracle)];

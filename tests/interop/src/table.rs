@@ -1,4 +1,4 @@
-//! The table of interfaces and directions in docs/reference/aeron.md, generated from the tests that
+//! The table of interfaces and directions in tests/interop/README.md, generated from the tests that
 //! passed.
 
 use std::path::PathBuf;
@@ -333,20 +333,20 @@ fn table_text(passed: &[&Test]) -> String {
     text + END
 }
 
-/// The path of docs/reference/aeron.md, its text, and the range of the generated table in it.
+/// The path of tests/interop/README.md, its text, and the range of the generated table in it.
 fn read() -> Result<(PathBuf, String, std::ops::Range<usize>), String> {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/aeron.md");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("README.md");
     let text = std::fs::read_to_string(&path).map_err(|error| error.to_string())?;
     let begin = text
         .find(BEGIN)
-        .ok_or("docs/reference/aeron.md: the line that begins the table is missing")?;
+        .ok_or("tests/interop/README.md: the line that begins the table is missing")?;
     let end =
-        text.find(END).ok_or("docs/reference/aeron.md: the line that ends the table is missing")?
+        text.find(END).ok_or("tests/interop/README.md: the line that ends the table is missing")?
             + END.len();
     Ok((path, text, begin..end))
 }
 
-/// Writes the table into docs/reference/aeron.md. It counts only the tests in `passed`.
+/// Writes the table into tests/interop/README.md. It counts only the tests in `passed`.
 ///
 /// # Errors
 /// The page has no table, or cannot be read or written.

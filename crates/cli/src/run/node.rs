@@ -12,7 +12,7 @@ use crate::run::properties;
 use crate::terminal::output;
 
 /// A standby is configured like a node that is the only member of its cluster: see
-/// docs/operating/backup.md.
+/// docs/operating/standby.md.
 #[derive(clap::Args)]
 #[group(id = "of-cluster")]
 #[command(mut_arg("standby", |it| it.hide(true)))]

@@ -222,7 +222,7 @@ pub trait ClusteredService: Send {
     /// Returns a service of the same kind in its initial state, like this one before its start.
     ///
     /// If the log of a running member ends before the leader's log begins, the member fetches a
-    /// snapshot from another member (docs/operating/membership.md). Its services must then start
+    /// snapshot from another member (docs/operating/join.md). Its services must then start
     /// again from that snapshot: the container terminates this service, and continues with the
     /// returned one. The same follows a panic in `take_snapshot`.
     ///

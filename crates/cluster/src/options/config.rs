@@ -127,7 +127,7 @@ runtime::config! {
         has_standby_feed: bool = false, "coracle.standby.feed";
         /// Whether the leader sends an additional `NewLeaderEvent` when it transfers leadership.
         /// The event makes Aeron's clients stop sending during the transfer: see
-        /// docs/operating/upgrade.md.
+        /// docs/reference/aeron.md.
         diverts_clients: bool = false, "coracle.cluster.transfer.divert.clients";
         /// Channel of the log; without an endpoint the leader sends the log to each member.
         log_channel: String = String::from("aeron:udp?term-length=64m"),

@@ -32,7 +32,7 @@ pub(super) struct Event {
     /// When the monitor noticed the event, in milliseconds since 1970.
     pub(super) time_ms: i64,
     pub(super) level: Level,
-    /// One of the names in docs/operating/monitoring.md, "Events".
+    /// One of the names in docs/operating/logs.md, "Events".
     pub(super) name: &'static str,
     pub(super) text: String,
     /// A JSON object with the ids, the leadership term and the commit position of the member.

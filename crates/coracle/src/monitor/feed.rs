@@ -7,7 +7,7 @@ use wire::counters::table::{CounterRow, service};
 use super::counters::{Counters, key_i32};
 use super::status::{FeedStatus, Status};
 
-const MANUAL: &str = "(section \"Events of the feed\" of docs/operating/repair.md)";
+const MANUAL: &str = "(section \"Events of the feed\" of docs/operating/damage.md)";
 
 /// The cluster id and service id of each container; of all clusters if `cluster_id` is `None`.
 pub(super) fn containers(counters: &Counters, cluster_id: Option<i32>) -> BTreeSet<[i32; 2]> {

@@ -82,7 +82,7 @@ pub struct NodeFlags {
     #[arg(long, value_name = "ADDRESS")]
     monitor: Option<String>,
     /// Run as a standby of the cluster with these consensus endpoints: see
-    /// docs/operating/backup.md.
+    /// docs/operating/standby.md.
     #[arg(long, value_name = "ENDPOINTS", conflicts_with_all = ["replace", "promote"])]
     pub standby: Option<String>,
     /// The flags that other commands have too.

@@ -23,7 +23,7 @@ pub struct EventSet<const PART: usize> {
 }
 
 crate::config! {
-    /// Which events a program logs, and where. See docs/operating/monitoring.md, "Event logs".
+    /// Which events a program logs, and where. See docs/operating/logs.md, "Event logs".
     pub struct EventOptions {
         /// Events of the media driver to log: all, admin, or names of events separated by commas.
         /// If no option chooses events, the signal SIGUSR1 switches on the admin events.

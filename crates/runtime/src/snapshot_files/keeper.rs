@@ -547,7 +547,7 @@ impl Keeper {
             errors.extend(lost.iter().filter(is_new).take(REPORTED_MAX).map(|it| {
                 format!(
                     "no member has events {} to {} of the feed: put them back from a backup \
-                     (docs/operating/repair.md, \"Events of the feed\")",
+                     (docs/operating/damage.md, \"Events of the feed\")",
                     it.first, it.last
                 )
             }));

@@ -1,5 +1,5 @@
 //! The counters that show the progress of a member that joins its cluster from a snapshot of
-//! another member (docs/operating/membership.md). Aeron has no such counters.
+//! another member (docs/operating/join.md). Aeron has no such counters.
 //! Also the messages with which a service asks for such a join.
 //!
 //! The key of each counter is the cluster id, an `i32`. The counters exist from the beginning of

@@ -1,4 +1,4 @@
-//! Observes members that join from a snapshot of another member (docs/operating/membership.md).
+//! Observes members that join from a snapshot of another member (docs/operating/join.md).
 
 use std::path::Path;
 use std::sync::Mutex;

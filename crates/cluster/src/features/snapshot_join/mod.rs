@@ -1,5 +1,5 @@
 //! Joins the cluster from a snapshot of another member, if this member's log ends before the
-//! leader's log begins (docs/operating/membership.md). A typed service also joins in this way if
+//! leader's log begins (docs/operating/join.md). A typed service also joins in this way if
 //! the member has no log, or if the program lacks the rules of the log (`later.rs`). So does a
 //! member whose snapshots are damaged, or whose log has a hole that no piece fills. It needs no
 //! leader if the snapshot was taken within its own log.

@@ -39,7 +39,7 @@ impl ClusterControl {
     /// accepts requests, and returns its id. If `to` names this member and it leads, nothing
     /// changes.
     ///
-    /// docs/operating/upgrade.md describes what clients see of a transfer.
+    /// docs/operating/transfer.md describes what clients see of a transfer.
     ///
     /// # Errors
     /// See [`TransferRequestError`].

@@ -179,7 +179,7 @@ impl TestCluster {
         traffic.longest_gap
     }
 
-    #[allow(clippy::print_stdout)] // docs/operating/upgrade.md quotes the gaps.
+    #[allow(clippy::print_stdout)] // docs/reference/benchmarks.md quotes the gaps.
     fn finish_without_pause(&mut self) {
         let gap = self.finish();
         println!("seed {}: longest gap {} us", self.script.world().seed(), gap.0 / 1_000);

@@ -1,4 +1,4 @@
-//! Scenarios of a standby of three members: docs/operating/backup.md.
+//! Scenarios of a standby of three members: docs/operating/standby.md.
 
 use std::path::Path;
 
