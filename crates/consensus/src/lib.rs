@@ -10,14 +10,14 @@
 //! The agent is the code that does the I/O for the core: the consensus module in the crate
 //! `cluster`.
 //!
-//! **Duty cycle.** Pass in everything that happened ([`Consensus::handle`],
-//! [`Consensus::handle_extension`]), then one [`Input::Tick`]. Then drain the queues: first
-//! [`Consensus::drain_peers`], because it has the records that must be durable before the other
-//! queues continue, then [`Consensus::drain_archive`], [`Consensus::drain_services`],
-//! [`Consensus::drain_snapshot_commands`], [`Consensus::drain_clients`] and
-//! [`Consensus::drain_log`]. Then publish role, states, term and [`Status::commit_position`] as
-//! counters. The monotonic time that you pass in must never decrease; the wall clock may jump in
-//! either direction.
+//! **Duty cycle.** Pass in everything that happened ([`Consensus::handle`]), then one
+//! [`Input::Tick`]. Then drain the queues: first [`Consensus::drain_peers`], because it has the
+//! records that must be durable before the other queues continue, then
+//! [`Consensus::drain_archive`], [`Consensus::drain_services`], [`Consensus::drain_clients`] and
+//! [`Consensus::drain_log`]. Then publish role, states, term and commit position of
+//! [`Consensus::status`] as counters. Call [`Consensus::poll_event`] every few milliseconds. The
+//! monotonic time that you pass in must never decrease; the wall clock may jump in either
+//! direction.
 //!
 //! **Durability.** Answer `BackPressured` to a [`Persist`] action while the agent writes it, and
 //! `Done` once it is durable. Later actions of all queues wait for that. Only the record of a
@@ -67,40 +67,37 @@
 //! now. Pass in all other ingress messages as [`Input::Ingress`]. Append nothing else to the log
 //! except the entries that [`Consensus::drain_log`] requests.
 //!
-//! **Recording**: pass in the id of the log's recording as [`Extension::RecordingId`] before
+//! **Recording**: pass in the id of the log's recording as [`Input::RecordingId`] before
 //! the inputs that report positions of that recording.
 //!
 //! **Peers**: pass in every decoded message of the consensus stream, with three exceptions:
 //! messages of other clusters, those of `excluded_members`, and new terms of a leader with an
 //! incompatible application version. Some messages carry an [`Introduction`], which identifies the
-//! sender's directory: pass that in first, as [`Extension::Introduction`].
+//! sender's directory: pass that in first, as [`Input::Introduction`].
 //!
-//! **Progress**: pass in the reports of other members as [`Extension::Progress`]. At
-//! least once in each heartbeat interval pass in [`Extension::Observation`], then call
+//! **Progress**: pass in the reports of other members as [`Input::Progress`]. At
+//! least once in each heartbeat interval pass in [`Input::Observation`], then call
 //! [`Consensus::drain_progress_reports`]. Without these calls a stalled leader keeps its role.
 //!
-//! **Transfers**: pass in [`Extension::TransferRequest`], the messages of members and clients, and
-//! the position of the services while [`Status::needs_service_position`]. After the other queues,
-//! call [`Consensus::drain_transfer_messages`] and [`Consensus::drain_transfer_notices`].
-//! [`Consensus::take_transfer_result`] has the result.
+//! **Transfers**: pass in [`Input::TransferRequest`], the messages of members and clients, and
+//! the position of the services while [`Status::transfer`] needs it.
 //!
 //! **Fingerprints**: pass in the votes of this member's services and of other members as
-//! [`Extension::StateVote`], and call `Consensus::drain_fingerprints` after
-//! [`Consensus::drain_log`]. An agent that passes in no votes need not call it.
+//! [`Input::StateVote`]. The log of an agent that passes in no votes gets no fingerprints.
 //!
-//! **Holes**: pass in the damaged ranges of the log's recording with `Consensus::set_holes`, and
-//! fetch them from other members as the module `repair` allows. An agent that cannot repair passes
-//! in [`ArchiveInput::Rotten`] instead, and the member truncates its log.
+//! **Holes**: pass in the damaged ranges of the log's recording as [`Input::Holes`], and fetch them
+//! from other members as the module [`repair`] allows. An agent that cannot repair passes in
+//! [`ArchiveInput::Rotten`] instead, and the member truncates its log.
 //!
-//! **Clocks**: pass in the reports of other members as [`Extension::Clock`]. Every few milliseconds
-//! call `Consensus::poll_clock_report`, and then `Consensus::announce_time`. An agent that calls
-//! neither gives the log the time of its own wall clock.
+//! **Clocks**: pass in the reports of other members as [`Input::Clock`]. Every few milliseconds
+//! call [`Consensus::poll_clock_report`], and then [`Consensus::announce_time`]. An agent that
+//! calls neither gives the log the time of its own wall clock.
 //!
-//! **Member lists**: pass in the newest list of the log as [`Extension::WantedMembers`], also right
+//! **Member lists**: pass in the newest list of the log as [`Input::WantedMembers`], also right
 //! after the start. Store it before you answer the next [`Persist`] action. An agent that passes in
 //! no list keeps the configured members.
 //!
-//! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Extension::Read`], and call
+//! **Reads**: call [`Consensus::admit_query`] for each query, pass in [`Input::Read`], and call
 //! [`Consensus::drain_read_messages`] while [`Status::has_reads`]. A service may answer once it has
 //! reached [`Status::read_position`].
 
@@ -111,33 +108,30 @@ extern crate alloc;
 
 mod context;
 mod election;
-#[doc(hidden)]
 pub mod fingerprints;
 mod interface;
 mod log;
 mod membership;
 mod progress;
 mod read_index;
-#[doc(hidden)]
 pub mod repair;
 mod snapshot;
 mod state;
-#[doc(hidden)]
 pub mod storage;
 mod transfer;
 
-#[doc(hidden)]
 pub use context::digest::Rename;
 pub use context::{Counters, Halt};
 pub use election::ElectionState;
 pub use election::candidacy::Obstacle;
 pub use election::leadership::Role;
 pub use interface::action::{
-    ArchiveAction, ClientAction, EventCode, LogAction, Outcome, PeerAction, Persist, ServiceAction,
+    ArchiveAction, ClientAction, ClientNotice, EventCode, LogAction, Outcome, PeerAction, Persist,
+    ServiceAction,
 };
 pub use interface::close_reason::CloseReason;
 pub use interface::config::{Config, Rules, TimeUnit, Timeouts};
-pub use interface::extension::Extension;
+pub use interface::event::Event;
 pub use interface::id::{
     ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId,
 };
@@ -149,40 +143,37 @@ pub use interface::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, RequestVote, StopCatchup, TerminationAck, TerminationPosition, Vote,
 };
-pub use interface::status::Status;
+pub use interface::status::{
+    ControlStatus, MemberStatus, RepairStatus, SessionStatus, SnapshotStatus, Status,
+    TransferStatus,
+};
 pub use log::clock::ClockNotice;
 pub use log::clock::agreement::ClockVerdict;
 pub use log::loss::Loss;
 pub use log::term::{Incoherent, TermRecord, TermTable};
 pub use log::{Admit, SessionHeader};
-#[allow(deprecated)] // For programs that use the earlier name.
-pub use membership::Known;
 pub use membership::change::{ChangeError, MEMBERS_MAX, MemberChange};
-#[doc(hidden)]
 pub use membership::identity::{
     IdentityRole, IdentityState, LogClaim, SourceIdentity, excluded_members, next_identity,
 };
-#[doc(hidden)]
 pub use membership::new_disk::{DirectoryAction, DirectoryFacts, NewDiskCause};
 pub use membership::{Incarnation, Introduction, KnownMemberships, Membership, PROPOSED_MAX, Seat};
 pub use progress::{Health, Observation, PeerProgress, ProgressRule};
 pub use read_index::ReadTicket;
-#[doc(hidden)]
-pub use read_index::{ReadContext, ReadIndex};
 pub use snapshot::SnapshotItem;
-pub use snapshot::follower::SnapshotCommand;
 pub use snapshot::recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
 pub use snapshot::report::{SnapshotPosition, SnapshotResult, SnapshotState};
 pub use state::control::{ModuleState, Toggle};
-pub use transfer::{ClientNotice, TransferError};
+pub use transfer::TransferError;
 pub use wire::cluster::identity::{Fork, ForkCause, LogId, LogIdentity};
 
 use wire::cluster::query::MemberRead;
-use wire::time::Now;
+use wire::time::{Nanos, Now};
 
 use context::Context;
 use election::Election;
 use interface::input::PositionUpdate;
+use read_index::ReadIndex;
 use state::service::Barrier;
 use state::session::Connect;
 use transfer::Transfers;
@@ -201,6 +192,10 @@ pub struct Consensus {
     reads: ReadIndex,
     /// The reply to a message about reads, until it is drained.
     reply: Option<(MemberId, MemberRead)>,
+    /// Whether a service of this member has a state hash, so that the log gets fingerprints.
+    has_state_hash: bool,
+    /// When the next marker is due, as the last drain of the log has found.
+    marker_due: Nanos,
 }
 
 impl Consensus {
@@ -217,15 +212,16 @@ impl Consensus {
         ctx.expect_recorded(position);
         // The time is mixed in, because the seed repeats after a restart within a process.
         let reads = ReadIndex::new(seed.cast_signed() ^ now.epoch.0);
-        let (election, transfers) = (Election::Starting, Transfers::default());
-        Self { ctx, election, is_log_back_pressured: false, transfers, reads, reply: None }
-    }
-
-    /// Roles, positions, counts and deadlines.
-    #[inline]
-    #[must_use]
-    pub const fn status(&self) -> Status<'_> {
-        Status(self)
+        Self {
+            ctx,
+            election: Election::Starting,
+            is_log_back_pressured: false,
+            transfers: Transfers::default(),
+            reads,
+            reply: None,
+            has_state_hash: false,
+            marker_due: Nanos::MAX,
+        }
     }
 
     /// Restores one item of the module's snapshot. Pass in all items in order, before any input.
@@ -241,33 +237,87 @@ impl Consensus {
         self.ctx.state.snapshot(write);
     }
 
-    /// Stores the introduction that a member sent with a message: the id of its cluster directory,
-    /// and the memberships (sets of voting members) that it knows. Call this before
-    /// [`Self::handle`] for each message that [may have an
-    /// introduction](PeerMessage::is_introducing). If the message has none, pass in
-    /// [`Introduction::SILENT`].
-    #[doc(hidden)]
-    pub fn introduce(&mut self, from: MemberId, introduction: &Introduction) {
-        self.ctx.introduce(from, introduction);
-    }
-
-    /// Stores the id of this member's recording of the log. A leader announces the id of its
-    /// recording, and followers copy older terms from there. Call this as soon as the recording
-    /// exists, also if it was copied from a leader, and whenever its id changes.
-    #[doc(hidden)]
-    pub fn set_recording_id(&mut self, id: RecordingId) {
-        self.ctx.log.recording_id = id;
-    }
-
-    /// Replaces [`Config::ingress_endpoints`], after the machine of a member was replaced.
-    #[doc(hidden)]
-    pub fn set_ingress_endpoints(&mut self, endpoints: &str) {
-        self.ctx.config.ingress_endpoints = endpoints.into();
-    }
-
     /// Handles one input.
-    #[inline]
+    #[inline(always)] // Most callers pass one variant, so only its arm remains.
     pub fn handle(&mut self, now: Now, input: Input<'_>) {
+        // These come with each message or each duty cycle.
+        match input {
+            Input::Tick
+            | Input::Peer(_)
+            | Input::Log { .. }
+            | Input::Consumed(_)
+            | Input::Recorded(_)
+            | Input::Appended(_) => self.step(now, &input),
+            Input::RecordingId(id) => self.ctx.log.recording_id = id,
+            Input::Written(position) => self.on_written(position),
+            _ => self.dispatch(now, &input),
+        }
+    }
+
+    /// Passes an input to the part of the core that handles it.
+    fn dispatch(&mut self, now: Now, input: &Input<'_>) {
+        let (ctx, transfers) = (&mut self.ctx, &mut self.transfers);
+        match *input {
+            Input::Introduction(from, introduction) => ctx.introduce(from, introduction),
+            Input::MemberExcluded(member) => ctx.members.forget_reports_of(member),
+            Input::LogIdentity(identity) => ctx.state.sessions.log_identity = Some(identity),
+            Input::RestOfMessage(position) => self.read_rest(position, now),
+            Input::IngressEndpoints(endpoints) => ctx.config.ingress_endpoints = endpoints.into(),
+            Input::SessionTerms {
+                longest_message,
+                lack_of_room,
+                allows_attachments,
+                allows_batches,
+            } => {
+                let sessions = &mut ctx.state.sessions;
+                sessions.longest_message = Some(longest_message);
+                sessions.lack_of_room = lack_of_room.map(Into::into);
+                sessions.allows_attachments = allows_attachments;
+                sessions.allows_batches = allows_batches;
+            }
+            Input::SessionRefusal(reason) => ctx.state.sessions.refusal = reason.map(Into::into),
+            Input::MessageRefused(session, reason) => {
+                let info = ctx.leadership.cluster_info(&ctx.config);
+                ctx.state.sessions.refuse(session, info, reason);
+            }
+            Input::DivertsClients(diverts) => transfers.clients.is_diverting = diverts,
+            Input::TransferRequest(to) => self.transfer_leadership(to, now),
+            Input::CloseRequest => self.prepare_to_close(now),
+            Input::Transfer(ref message) => self.on_transfer_message(message, now),
+            Input::TransferAck(ref ack) => transfers.clients.on_ack(ack, ctx.leadership.term),
+            Input::ServicePosition(position) => transfers.service_position = position,
+            Input::Padded(end) => self.on_padded(end),
+            Input::Observation(observation) => self.observe_progress(observation, now),
+            Input::Progress(ref report) => self.on_progress_report(report, now),
+            Input::Read(ref message) => self.on_read_message(message, now.mono),
+            Input::QueriesEnded => self.reads.cancel_tickets(),
+            Input::Failed(failed) => ctx.fingerprints.on_own_failure(failed),
+            Input::StateVote(vote) => self.on_state_vote(vote, now),
+            Input::WitnessWaived => ctx.fingerprints.waive_witness(),
+            Input::FormatOptions(options) => ctx.fingerprints.set_options(options),
+            Input::OlderCopy => ctx.fingerprints.on_older_copy(now.mono),
+            Input::Clock(ref report) => self.on_clock_report(report, now),
+            Input::WantedMembers { members, is_in_force } => {
+                self.want_members(members, is_in_force);
+            }
+            Input::ProposeWantedMembers => self.propose_wanted_members(now),
+            Input::Holes(holes) => self.set_holes(now, holes),
+            Input::RepairedEnd(end) => self.on_repaired_end(now, end),
+            Input::GiveUpHole => self.give_up_hole(now),
+            Input::FollowerSnapshotRequest(follower) => self.request_follower_snapshot(follower),
+            Input::SnapshotProgress { position, is_recorded } => {
+                ctx.on_snapshot_progress(position, is_recorded);
+            }
+            Input::SnapshotOverdue(is_overdue) => {
+                ctx.control.follower_snapshot.is_overdue = is_overdue;
+            }
+            _ => self.step(now, input),
+        }
+    }
+
+    /// Handles an input of Aeron's protocol, on which the phase of the election may act.
+    #[inline]
+    fn step(&mut self, now: Now, input: &Input<'_>) {
         self.ctx.now = now;
         let before = self.election.state();
         let update = if before == ElectionState::Closed {
@@ -279,9 +329,9 @@ impl Consensus {
         // log, so these inputs bypass it. Under load there is one such input for each message of a
         // client.
         if update == PositionUpdate::OfLog {
-            self.on_log(&input);
+            self.on_log(input);
         } else {
-            self.handle_with_election(&input, before, update);
+            self.handle_with_election(input, before, update);
         }
     }
 
@@ -317,7 +367,7 @@ impl Consensus {
         let is_election_complete = after == ElectionState::Closed;
         self.ctx.advance_follower_snapshot(input, &self.election);
         self.ctx.advance_snapshot_reports(input, is_election_complete);
-        if *input == Input::Tick {
+        if matches!(input, Input::Tick) {
             self.advance_transfer();
             self.ctx.state.sessions.expire_leaving(self.ctx.now.mono);
             let leads = self.leads();
@@ -329,7 +379,6 @@ impl Consensus {
     /// Handles an input, except for its effect on the phase of the election.
     fn observe(&mut self, input: &Input<'_>) {
         match *input {
-            Input::Tick | Input::Peer(_) | Input::PortUnreachable(_) => {}
             Input::Ingress(ref ingress) => self.on_ingress(ingress),
             Input::Client(client) => self.on_client(client),
             Input::Authenticated(session, verdict) => {
@@ -347,16 +396,17 @@ impl Consensus {
             Input::Archive(ArchiveInput::SnapshotTaken { recording_id }) => {
                 self.ctx.on_snapshot_taken(recording_id);
             }
-            Input::Archive(_) => {}
             Input::Control(control) => {
                 if self.leads() {
                     self.ctx.control.request(control);
                 }
             }
+            _ => {}
         }
     }
 
     /// Whether this member is the leader, and its election is complete.
+    #[inline]
     fn leads(&self) -> bool {
         matches!(&self.election, Election::Leader(leader) if leader.is_election_complete())
     }
@@ -524,8 +574,8 @@ impl Consensus {
     /// Calls `perform` with each queued peer action, in order. Such an action either makes a record
     /// durable or sends a message to a member. Returns the number of completed actions, as the
     /// other `drain_*` methods do.
-    pub fn drain_peers(&mut self, perform: impl FnMut(&PeerAction) -> Outcome) -> usize {
-        self.ctx.out.drain_peers(perform)
+    pub fn drain_peers(&mut self, mut perform: impl FnMut(&PeerAction) -> Outcome) -> usize {
+        self.ctx.out.drain_peers(&mut perform) + self.transfers.drain_messages(perform)
     }
 
     /// Calls `perform` with each queued archive action. These actions also control the log's
@@ -535,8 +585,9 @@ impl Consensus {
     }
 
     /// Calls `perform` with each queued service action. Each action applies to all services.
-    pub fn drain_services(&mut self, perform: impl FnMut(&ServiceAction) -> Outcome) -> usize {
-        self.ctx.out.drain_services(perform)
+    pub fn drain_services(&mut self, mut perform: impl FnMut(&ServiceAction) -> Outcome) -> usize {
+        self.ctx.out.drain_services(&mut perform)
+            + self.ctx.control.follower_snapshot.drain_commands(perform)
     }
 
     /// Calls `perform` with each queued client action. A slow client delays only its own actions.
@@ -546,12 +597,11 @@ impl Consensus {
     /// instead.
     pub fn drain_clients(
         &mut self,
-        perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,
+        mut perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,
     ) -> usize {
-        if !self.ctx.out.is_consensus_persisted() {
-            return 0;
-        }
-        self.ctx.state.sessions.drain(perform)
+        let is_persisted = self.ctx.out.is_consensus_persisted();
+        let count = if is_persisted { self.ctx.state.sessions.drain(&mut perform) } else { 0 };
+        count + self.drain_transfer_notices(perform)
     }
 
     /// As the leader: calls `perform` for the log entries that are due, a limited number per call.
@@ -563,6 +613,24 @@ impl Consensus {
         mut perform: impl FnMut(&LogAction<'_>) -> Outcome,
     ) -> usize {
         self.ctx.now = now;
+        let mut count = self.drain_events(&mut perform);
+        if self.has_state_hash {
+            let (appended, due) = self.drain_fingerprints(now, perform);
+            (count, self.marker_due) = (count + appended, due);
+        }
+        count
+    }
+
+    /// Returns the next event that the agent has to report or to act on. Each is returned once.
+    pub fn poll_event(&mut self) -> Option<Event> {
+        let reports = &mut self.ctx.control.reports;
+        (reports.discarded.pop().map(Event::RecordingDiscarded))
+            .or_else(|| reports.take_new_result().map(Event::SnapshotEnded))
+            .or_else(|| self.ctx.log.clock.take_notice().map(Event::Clock))
+            .or_else(|| self.transfers.result.take().map(Event::Transferred))
+    }
+
+    fn drain_events(&mut self, perform: &mut impl FnMut(&LogAction<'_>) -> Outcome) -> usize {
         let Election::Leader(leader) = &mut self.election else { return 0 };
         if !self.ctx.out.is_consensus_persisted() {
             return 0;
@@ -572,7 +640,7 @@ impl Consensus {
             self.is_log_back_pressured = false;
             return 0;
         }
-        let (count, result) = log::publish::drain(leader, &mut self.ctx, &mut perform);
+        let (count, result) = log::publish::drain(leader, &mut self.ctx, perform);
         self.is_log_back_pressured = result.is_err();
         count
     }

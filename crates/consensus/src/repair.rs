@@ -24,7 +24,6 @@ const FRAME_BYTES_MAX: i64 = 64 * 1024;
 
 /// A range of the log's recording that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hole {
     /// Where the first damaged frame begins.
     pub from: Position,
@@ -40,9 +39,8 @@ impl Hole {
     }
 }
 
-/// What a member's log has at a position: see [`Consensus::piece_claim`].
+/// What a member's log has at a position: see [`crate::Status::piece_claim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PieceClaim {
     /// The leadership term of the entry at the position.
     pub term: LeadershipTermId,
@@ -81,7 +79,6 @@ pub fn may_take(term: LeadershipTermId, own: Option<PieceClaim>) -> Option<Posit
 
 /// A rule for holes. A test switches it off to show what fails without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RepairRule {
     /// R1: nothing is truncated because of a hole.
     KeepLog,
@@ -134,10 +131,7 @@ impl Holes {
 }
 
 impl Consensus {
-    /// Replaces the known holes of the log's recording. Call this whenever they change. If the
-    /// recording has holes at the start, call it before the first tick.
-    #[doc(hidden)]
-    pub fn set_holes(&mut self, now: Now, holes: &[Hole]) {
+    pub(crate) fn set_holes(&mut self, now: Now, holes: &[Hole]) {
         let ctx = &mut self.ctx;
         ctx.now = now;
         let had_needed_hole = ctx.needed_hole().is_some();
@@ -163,11 +157,9 @@ impl Consensus {
         };
     }
 
-    /// Reports that the recording ends at `end`, after a hole that reached its end was repaired.
-    /// Call this before [`Self::set_holes`]. It has no effect while the log is open, or if entries
-    /// that are committed here would lie beyond `end`.
-    #[doc(hidden)]
-    pub fn on_repaired_end(&mut self, now: Now, end: Position) {
+    /// Has no effect while the log is open, or if entries that are committed here would lie beyond
+    /// `end`.
+    pub(crate) fn on_repaired_end(&mut self, now: Now, end: Position) {
         let ctx = &mut self.ctx;
         ctx.now = now;
         match &self.election {
@@ -182,19 +174,7 @@ impl Consensus {
         }
     }
 
-    /// The first hole that keeps this member from leading and following: it ends beyond what the
-    /// member has both applied and seen committed.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn needed_hole(&self) -> Option<Hole> {
-        self.ctx.needed_hole()
-    }
-
-    /// What this member's log has at `position`, for [`may_give`] and [`may_take`]. `None` if the
-    /// log does not reach that far, or is being truncated.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn piece_claim(&self, position: Position) -> Option<PieceClaim> {
+    pub(crate) fn piece_claim(&self, position: Position) -> Option<PieceClaim> {
         let (log, holes) = (&self.ctx.log, &self.ctx.holes);
         let is_unsettled = matches!(self.election, Election::Truncation(_) | Election::Halted);
         if is_unsettled || self.ctx.halt.is_some() || position >= log.recorded {
@@ -210,30 +190,22 @@ impl Consensus {
         Some(PieceClaim { term, end, cuts: holes.cuts, is_last: next.is_none() })
     }
 
-    /// The elected leader under which this member waits for the repair of a needed hole. The member
-    /// has compared terms with it, so the leader's log has all that this member's log has.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn awaited_leader(&self) -> Option<MemberId> {
+    pub(crate) fn awaited_leader(&self) -> Option<MemberId> {
         let waits = matches!(&self.election, Election::Follower(it) if it.awaits_repair());
         self.ctx.leadership.leader.filter(|_| waits)
     }
 
-    /// Records a loss and truncates the log at the needed hole, to copy the rest from the
-    /// [awaited leader](Self::awaited_leader) (R6). Does nothing without such a leader. Call this
-    /// only if that leader answers no requests for pieces.
-    #[doc(hidden)]
-    pub fn give_up_hole(&mut self, now: Now) {
+    /// Does nothing without an awaited leader (R6).
+    pub(crate) fn give_up_hole(&mut self, now: Now) {
         self.ctx.now = now;
         let may_give_up = self.awaited_leader().is_some()
             || !self.ctx.holes.follows(RepairRule::GiveUpUnderLeader);
-        if let Some(hole) = self.needed_hole().filter(|_| may_give_up) {
+        if let Some(hole) = self.ctx.needed_hole().filter(|_| may_give_up) {
             self.cut_at(hole.from);
         }
     }
 
     /// Switches a rule off, for tests.
-    #[doc(hidden)]
     pub const fn switch_off_for_repair(&mut self, rule: RepairRule) {
         self.ctx.holes.switched_off = Some(rule);
     }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster::ConsensusModule;
 use cluster::authentication::{Authenticator, MemberAccess, Verdict};
-use consensus::{ClusterSessionId, Consensus};
+use consensus::ClusterSessionId;
 use runtime::identity::Identity;
 use runtime::{Agent, Halt, Now, Ports, Work};
 
@@ -120,7 +120,7 @@ impl Agent for RestartingModule {
     /// runs on the same thread.
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let result = self.module.do_work(now);
-        let halted = self.module.core().and_then(Consensus::halted);
+        let halted = self.module.core().and_then(|core| core.status().halted);
         if result.is_ok() || halted != Some(&consensus::Halt::ServiceFailed) {
             return result;
         }

@@ -165,7 +165,7 @@ impl World {
             return;
         }
         let core = &self.member(state, leader).node.core;
-        let (term, end) = (core.leadership_term_id(), core.append_position().0);
+        let (term, end) = (core.status().leadership_term_id, core.status().append_position.0);
         for at in 1..end / ENTRY {
             let body = Body::Peer(PeerMessage::CommitPosition(CommitPosition {
                 leadership_term_id: term,
@@ -178,7 +178,7 @@ impl World {
     }
 
     fn election_state(&self, state: &State, member: usize) -> ElectionState {
-        self.member(state, member).node.core.election_state()
+        self.member(state, member).node.core.status().election_state
     }
 
     /// The results of an event at one member: first that of the complete event, then one for each
@@ -318,7 +318,7 @@ impl World {
         if own.leads {
             return Some(self.advance(out, state, member, EventKey::RecordOwn)?.0);
         }
-        if own.node.core.halted().is_some() {
+        if own.node.core.status().halted.is_some() {
             return Some(*state);
         }
         match self.leader_of(state, member) {
@@ -330,9 +330,10 @@ impl World {
     /// The leader that `member` follows, unless that leader has left the term.
     fn leader_of(&self, state: &State, member: usize) -> Option<usize> {
         let core = &self.member(state, member).node.core;
-        let leader = usize::try_from(core.leader()?.0).ok()?;
+        let leader = usize::try_from(core.status().leader?.0).ok()?;
         let other = self.member(state, leader);
-        let is_same = other.node.core.leadership_term_id() == core.leadership_term_id();
+        let is_same =
+            other.node.core.status().leadership_term_id == core.status().leadership_term_id;
         (other.leads && is_same).then_some(leader)
     }
 
@@ -439,12 +440,12 @@ impl World {
             let answer = self.answer(&state, member, leader, &sent_once)?;
             state = self.advance(out, &state, member, EventKey::Deliver(answer))?.0;
             let own = &self.member(&state, member).node;
-            if own.core.election_state() != ElectionState::Canvass || own.disk != disk {
+            if own.core.status().election_state != ElectionState::Canvass || own.disk != disk {
                 break;
             }
         }
         let own = &self.member(&state, member).node;
-        let is_over = match own.core.election_state() {
+        let is_over = match own.core.status().election_state {
             ElectionState::Canvass => !self.is_comparing(&state, member),
             // The member has refused this leader, and forces an election: see `become_candidate`.
             ElectionState::CandidateBallot | ElectionState::Nominate => false,

@@ -99,7 +99,7 @@ fn find_difference(world: &World, state: u32, node: &Node, key: EventKey) -> Opt
 /// elections (rule V2 in docs/internals/election.md), and the digest shows whether this wait
 /// is over.
 fn with_expired_canvass(setup: &Setup, node: &Node) -> Node {
-    if setup.is_coarse && node.core.election_state() == ElectionState::Canvass {
+    if setup.is_coarse && node.core.status().election_state == ElectionState::Canvass {
         let expired = node.handle(setup, &Event::Expire).into_iter().next();
         let same_ids = Renaming((0..setup.members).collect());
         let hash = |node: &Node| MemberState::hash(node, false, &same_ids);

@@ -64,7 +64,7 @@ impl Ghost {
             self.histories = vec![History::Old; cluster.len()];
             self.histories[member] = History::New;
         } else if !self.histories.is_empty() {
-            let leader = node.core.leader().and_then(|id| usize::try_from(id.0).ok());
+            let leader = node.core.status().leader.and_then(|id| usize::try_from(id.0).ok());
             self.histories[member] = match (self.histories[member], leader) {
                 _ if key == EventKey::ReplaceDisk => History::None,
                 // It has listened to the fork alone, and takes the identity from its voters.

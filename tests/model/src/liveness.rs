@@ -82,7 +82,8 @@ pub fn has_voting_quorum(world: &World, state: &world::State, faulty: Option<usi
         return false;
     }
     let members = (0..world.setup.members).filter(|&member| Some(member) != faulty);
-    let has_no_loss = |&member: &usize| world.member(state, member).node.core.loss().is_none();
+    let has_no_loss =
+        |&member: &usize| world.member(state, member).node.core.status().loss.is_none();
     let nodes: Vec<_> = (0..world.setup.members).map(|it| &world.member(state, it).node).collect();
     members.filter(has_no_loss).count() >= world.setup.quorum()
         && repair::is_repairable(&world.setup, &nodes, world.ghost(state), faulty)
@@ -140,17 +141,17 @@ impl Cluster {
     /// reaches only one other member may lead too, if the two are a quorum.
     fn is_serving(&self, before: usize) -> bool {
         let has_served = |node: &Node| {
-            node.core.election_state() == ElectionState::Closed
-                && node.core.loss().is_none()
+            node.core.status().election_state == ElectionState::Closed
+                && node.core.status().loss.is_none()
                 && node.commit_position() > before
         };
         if let Some((member, Fault::Bridge(near))) = self.conditions.fault
-            && self.nodes[member].core.is_leading()
+            && self.nodes[member].core.status().is_leading
         {
             return has_served(&self.nodes[member]) && has_served(&self.nodes[near]);
         }
         let mut sound = self.nodes.iter().filter(|node| Some(node.id) != self.conditions.faulty());
-        sound.clone().any(|node| node.core.is_leading()) && sound.all(has_served)
+        sound.clone().any(|node| node.core.status().is_leading) && sound.all(has_served)
     }
 
     fn step(&mut self, appends: bool) -> Result<(), String> {
@@ -197,7 +198,7 @@ impl Cluster {
         self.repair(member)?;
         let node = &self.nodes[member];
         if appends
-            && node.core.is_leading()
+            && node.core.status().is_leading
             && node.readable_log().len() < node.commit_position() + UNCOMMITTED_MAX
         {
             self.handle(member, &Event::Append)?;
@@ -253,7 +254,7 @@ impl Cluster {
                 reports.push((to, report));
             }
         });
-        if observation.state_differs && node.core.is_leading() {
+        if observation.state_differs && node.core.status().is_leading {
             return Err(format!("member {member} leads although its state differs"));
         }
         Ok(())

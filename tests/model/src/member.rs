@@ -39,9 +39,9 @@ impl MemberState {
     #[must_use]
     pub fn new(node: Node, deliverable: Vec<u32>, hashes: Vec<u128>) -> Self {
         let rank = hash_words(|word| {
-            word(node.core.election_state() as i64);
-            word(node.core.candidate_term().0);
-            word(node.core.commit_position().0);
+            word(node.core.status().election_state as i64);
+            word(node.core.status().candidate_term.0);
+            word(node.core.status().commit_position.0);
             word(node.disk.candidate_term);
             // Packs term and base position into one word. Two different records may give the same
             // word. That is harmless, because different members may have the same rank.
@@ -70,7 +70,7 @@ impl MemberState {
             // In coarse steps the core's digest shows where each term begins, but not which
             // terms have a record. The records matter, because a term without a record takes its
             // base from the next record, and loses this base when the next record is dropped.
-            node.core.terms().records().iter().for_each(|record| word(record.term.0));
+            node.core.status().terms.records().iter().for_each(|record| word(record.term.0));
             word(-7);
             for record in &disk.terms {
                 word(record.term.0);
@@ -136,9 +136,9 @@ impl MemberState {
     #[must_use]
     pub fn has_expiry_effect(before: &Node, after: &Node) -> bool {
         let canvass = consensus::ElectionState::Canvass;
-        let stays =
-            before.core.election_state() == canvass && after.core.election_state() == canvass;
-        !stays || !before.core.is_forced_election_due()
+        let stays = before.core.status().election_state == canvass
+            && after.core.status().election_state == canvass;
+        !stays || !before.core.status().is_forced_election_due()
     }
 
     /// Whether this member counts as a copy of a committed entry: the entry is on its disk, or was
@@ -162,7 +162,7 @@ impl MemberState {
         is_restarted: bool,
         is_disk_lost: bool,
     ) -> Option<String> {
-        if let Some(halt) = after.core.halted() {
+        if let Some(halt) = after.core.status().halted {
             // A halt is not a violation if the setup allows lost disks. After such a loss, a member
             // may have to halt so that it does not truncate committed entries (F5).
             return (setup.lost_disks == 0).then(|| format!("stopped with an error: {halt:?}"));
@@ -180,12 +180,12 @@ impl MemberState {
         }
         let still_leads = before.leads()
             && after.leads()
-            && before.core.leadership_term_id() == after.core.leadership_term_id();
+            && before.core.status().leadership_term_id == after.core.status().leadership_term_id;
         if still_leads && !after.readable_log().starts_with(&before.readable_log()) {
             return Some(format!("I-2: leader {} changed its log", after.id));
         }
         let written = after.disk.log.len().max(after.agent.written);
-        if after.commit_position() > written && after.core.loss().is_none() {
+        if after.commit_position() > written && after.core.status().loss.is_none() {
             return Some(format!(
                 "commits {} entries, but the disk has {:?}",
                 after.commit_position(),
@@ -231,7 +231,7 @@ impl Node {
         let end = log.len() as i64 * ENTRY;
         // A member records all terms of a copy before it begins that copy.
         let is_copying =
-            self.core.election_state() == consensus::ElectionState::FollowerLogReplication;
+            self.core.status().election_state == consensus::ElectionState::FollowerLogReplication;
         let is_beyond_end = !is_copying && terms.iter().any(|record| record.base.0 > end);
         if !terms.windows(2).all(is_rising) || is_beyond_end {
             return Some(format!(
@@ -362,7 +362,7 @@ impl Ghost {
             return Ok(self);
         }
         let (own, cluster) = (cluster[member], self.covered(cluster));
-        let term = own.node.core.leadership_term_id();
+        let term = own.node.core.status().leadership_term_id;
         if own.leads && is_new_leader {
             let index = usize::try_from(term.0).unwrap_or(0);
             match self.leaders.get_mut(index) {
@@ -387,7 +387,7 @@ impl Ghost {
         }
         let common = own.commit_position.min(self.committed.len());
         // A member that lost a part of its log may lack entries that it has committed.
-        let compared = if own.node.core.loss().is_some() { own.log.len() } else { common };
+        let compared = if own.node.core.status().loss.is_some() { own.log.len() } else { common };
         let compared = compared.min(common);
         if own.log.get(..compared) != self.committed.get(..compared) {
             let (log, committed) = (&own.log, &self.committed);
@@ -414,11 +414,11 @@ impl Ghost {
             }
             let lacks = |other: &&&MemberState| {
                 other.leads
-                    && other.node.core.leadership_term_id() > term
+                    && other.node.core.status().leadership_term_id > term
                     && other.log.get(index) != Some(&entry)
             };
             if let Some(leader) = cluster.iter().find(lacks) {
-                let later = leader.node.core.leadership_term_id().0;
+                let later = leader.node.core.status().leadership_term_id.0;
                 return Err(format!(
                     "member {member} commits entry {index}, which the leader of term {later} lacks"
                 ));
@@ -451,8 +451,8 @@ impl Ghost {
                 return Err(format!("committed entry {index} is on {copies} disks"));
             }
         }
-        for leader in cluster.iter().filter(|member| member.node.core.is_leading()) {
-            let (term, id) = (leader.node.core.leadership_term_id(), leader.node.id);
+        for leader in cluster.iter().filter(|member| member.node.core.status().is_leading) {
+            let (term, id) = (leader.node.core.status().leadership_term_id, leader.node.id);
             let base = leader.node.base_of(term);
             let has_record = |member: &&&MemberState| {
                 let is_lost = member.node.disk.loss.is_some_and(|loss| loss.term >= term);
@@ -469,8 +469,8 @@ impl Ghost {
         for (number, left) in cluster.iter().enumerate() {
             for right in cluster.iter().skip(number + 1) {
                 let (left_node, right_node) = (&left.node, &right.node);
-                let same_term =
-                    left_node.core.leadership_term_id() == right_node.core.leadership_term_id();
+                let same_term = left_node.core.status().leadership_term_id
+                    == right_node.core.status().leadership_term_id;
                 if left.leads && right.leads && same_term {
                     return Err(format!(
                         "members {} and {} both lead one term",

@@ -167,8 +167,9 @@ fn repair_mutants() -> Vec<Mutant> {
 /// The way towards a violation that is too deep for a search of all states.
 fn waypoints(rule: &str) -> &'static [Waypoint] {
     fn has_leader(nodes: &[&Node], term: i64, entries: usize) -> bool {
-        let mut leaders = nodes.iter().filter(|it| it.core.role() == Role::Leader);
-        leaders.any(|it| it.core.leadership_term_id().0 == term && it.disk.log.len() == entries)
+        let mut leaders = nodes.iter().filter(|it| it.core.status().role == Role::Leader);
+        leaders
+            .any(|it| it.core.status().leadership_term_id.0 == term && it.disk.log.len() == entries)
     }
     match rule {
         // Figure 8 of the Raft paper: the owner of an old entry leads again after another member.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use consensus::{
-    Config, Consensus, Extension, Incarnation, Input, KnownMemberships, LeadershipTermId, Loss,
-    MemberId, RecordingId, Recovery, TermRecord, Timeouts,
+    Config, Consensus, Incarnation, Input, KnownMemberships, LeadershipTermId, Loss, MemberId,
+    RecordingId, Recovery, TermRecord, Timeouts,
 };
 use wire::position::Position;
 use wire::time::{EpochNanos, Nanos, Now};
@@ -308,8 +308,8 @@ impl Node {
     /// Tells the core which members the stored list wants.
     pub(crate) fn pass_in_list(&mut self) {
         if let Some(members) = self.disk.lists.wanted() {
-            let wanted = Extension::WantedMembers { members: &members, is_in_force: false };
-            self.core.handle_extension(self.time(), wanted);
+            let wanted = Input::WantedMembers { members: &members, is_in_force: false };
+            self.core.handle(self.time(), wanted);
         }
     }
 
@@ -356,14 +356,14 @@ impl Node {
     /// Number of entries that this member knows to be committed.
     #[must_use]
     pub fn commit_position(&self) -> usize {
-        index_of(self.core.commit_position())
+        index_of(self.core.status().commit_position)
     }
 
     /// Whether this member won the election of its term. It may still be waiting for its followers,
     /// and not accept messages from clients yet.
     #[must_use]
     pub fn leads(&self) -> bool {
-        self.core.role() == consensus::Role::Leader
+        self.core.status().role == consensus::Role::Leader
     }
 
     /// The messages of this member that may arrive as long as its state does not change: those that
@@ -408,8 +408,8 @@ impl Node {
 
     /// Whether the terms of this member are within the bounds of the search.
     pub(crate) fn is_within_bounds(&self, setup: &Setup) -> bool {
-        self.core.candidate_term().0 < setup.terms
-            && self.core.leadership_term_id().0 < setup.terms
+        self.core.status().candidate_term.0 < setup.terms
+            && self.core.status().leadership_term_id.0 < setup.terms
             && self.disk.candidate_term < setup.terms
     }
 }

@@ -1,7 +1,7 @@
 //! The step in which a member starts from an older copy of its directory, and the others remind it
 //! of what it had (rule H5 of docs/internals/election.md).
 
-use consensus::{Extension, Input};
+use consensus::Input;
 use wire::cluster::progress::{ProgressReport, Rank, StallCause};
 
 use crate::node::{Disk, Node, position_of};
@@ -62,7 +62,7 @@ impl Node {
                 receiver_log_position: position_of(log.len()).0,
             };
             let now = run.node.time();
-            run.node.core.handle_extension(now, Extension::Progress(report));
+            run.node.core.handle(now, Input::Progress(report));
         }
         run.handle_and_tick(&Input::Tick);
         run.node

@@ -93,7 +93,7 @@ impl Node {
         }
         if let Some(Reading { from, before, first_foreign }) = &self.repair.reading {
             // Without a claim the entry is gone, which only a truncation does.
-            let now = self.core.piece_claim(position_of(*from));
+            let now = self.core.status().piece_claim(position_of(*from));
             let is_cut = now.is_none_or(|now| now.cuts != before.cuts);
             let foreign = first_foreign.map_or(-1, |index| index as i64);
             [*from as i64, before.term.0, before.end.0, foreign, i64::from(is_cut)]
@@ -104,8 +104,11 @@ impl Node {
 
     /// The log term and the position that this member reports in a canvass (R4).
     pub(crate) fn reported_log(&self) -> (LeadershipTermId, Position) {
-        let end = self.core.append_position();
-        (self.core.terms().last(), self.core.needed_hole().map_or(end, |hole| hole.from))
+        let end = self.core.status().append_position;
+        (
+            self.core.status().terms.last(),
+            self.core.status().repair().needed_hole.map_or(end, |hole| hole.from),
+        )
     }
 
     /// Tells the core of the holes that the archive has found.
@@ -119,7 +122,7 @@ impl Node {
             }
         }
         let now = self.time();
-        self.core.set_holes(now, &holes);
+        self.core.handle(now, Input::Holes(&holes));
     }
 
     /// The replay of the member's own log ends at a damaged entry. The core learns the cause only
@@ -134,8 +137,8 @@ impl Node {
     /// The pieces that `source` gives at once for the holes of this member.
     pub(crate) fn pieces_from<'a>(&'a self, source: &'a Self) -> impl Iterator<Item = Piece> + 'a {
         self.repair.noticed.iter().filter_map(|&from| {
-            let term = self.core.piece_claim(position_of(from))?.term;
-            let claim = source.core.piece_claim(position_of(from));
+            let term = self.core.status().piece_claim(position_of(from))?.term;
+            let claim = source.core.status().piece_claim(position_of(from));
             let end = index_of(may_give(term, claim, claim)?);
             let mut read = (from..end).map_while(|index| source.disk.intact_entry(index)).fuse();
             let entries = std::array::from_fn(|_| read.next().map(|entry| entry.term));
@@ -147,8 +150,11 @@ impl Node {
     pub(crate) fn wrong_read(&self, setup: &Setup) -> Option<String> {
         let Reading { from, before, first_foreign } = self.repair.reading.as_ref()?;
         let rechecks = setup.skipped_check != Some(PieceCheck::AfterRead);
-        let after =
-            if rechecks { self.core.piece_claim(position_of(*from)) } else { Some(*before) };
+        let after = if rechecks {
+            self.core.status().piece_claim(position_of(*from))
+        } else {
+            Some(*before)
+        };
         let end = index_of(may_give(before.term, Some(*before), after)?);
         let (index, term) = (first_foreign.filter(|&index| index < end)?, before.term.0);
         Some(format!("R5: gives entry {index} as one of term {term}, but it is of another term"))
@@ -156,7 +162,8 @@ impl Node {
 
     /// Describes a needed hole with which this member leads (R3).
     pub(crate) fn wrong_leadership(&self) -> Option<String> {
-        let index = index_of(self.core.needed_hole().filter(|_| self.leads())?.from);
+        let index =
+            index_of(self.core.status().repair().needed_hole.filter(|_| self.leads())?.from);
         Some(format!("R3: leads although it cannot read entry {index}"))
     }
 
@@ -167,7 +174,9 @@ impl Node {
             PeerMessage::CanvassPosition(m) => m.log_position,
             _ => return None,
         };
-        let index = index_of(self.core.needed_hole().filter(|hole| hole.from < position)?.from);
+        let index = index_of(
+            self.core.status().repair().needed_hole.filter(|hole| hole.from < position)?.from,
+        );
         Some(format!("R4: acknowledges entry {index}, which it knows to be damaged"))
     }
 
@@ -201,7 +210,9 @@ impl Run<'_> {
             }
             RepairEvent::BeginRead(from) => {
                 let from = usize::from(from);
-                let Some(before) = node.core.piece_claim(position_of(from)) else { return false };
+                let Some(before) = node.core.status().piece_claim(position_of(from)) else {
+                    return false;
+                };
                 node.repair.reading = Some(Reading { from, before, first_foreign: None });
                 node.on_log_changed();
                 return true;
@@ -213,7 +224,7 @@ impl Run<'_> {
             }
             RepairEvent::GiveUp => {
                 let now = node.time();
-                node.core.give_up_hole(now);
+                node.core.handle(now, Input::GiveUpHole);
             }
         }
         self.handle_and_tick(&Input::Tick);
@@ -223,7 +234,7 @@ impl Run<'_> {
     /// Writes a piece into the holes. Returns false if nothing was written.
     fn take(&mut self, setup: &Setup, piece: Piece) -> bool {
         let from = usize::from(piece.from);
-        let claim = self.node.core.piece_claim(position_of(from));
+        let claim = self.node.core.status().piece_claim(position_of(from));
         let Some(end) = may_take(LeadershipTermId(piece.term.into()), claim) else { return false };
         let cuts = setup.skipped_check != Some(PieceCheck::OwnEnd);
         let entries = (from..).zip(piece.entries.into_iter().flatten());
@@ -313,7 +324,7 @@ pub(crate) fn is_repairable(
     faulty: Option<usize>,
 ) -> bool {
     let sound = || nodes.iter().filter(|node| Some(node.id) != faulty);
-    let log_of = |node: &Node| (node.core.terms().last(), node.disk.log.len());
+    let log_of = |node: &Node| (node.core.status().terms.last(), node.disk.log.len());
     let is_gone = |node: &Node, index: usize| {
         let entry = Some(&node.disk.log[index]);
         let lacking =

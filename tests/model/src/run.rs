@@ -9,9 +9,8 @@
 //! Ids such as P1 or H4 are rules of docs/internals/election.md.
 
 use consensus::{
-    ArchiveAction, ArchiveInput, ClusterSessionId, ElectionState, Extension, Input,
-    KnownMemberships, LeadershipTermId, LogEvent, Outcome, PeerAction, PeerMessage, Persist,
-    RecordingId, TermRecord,
+    ArchiveAction, ArchiveInput, ClusterSessionId, ElectionState, Input, KnownMemberships,
+    LeadershipTermId, LogEvent, Outcome, PeerAction, PeerMessage, Persist, RecordingId, TermRecord,
 };
 use wire::position::Position;
 use wire::time::{Nanos, Now};
@@ -63,7 +62,8 @@ impl<'a> Run<'a> {
                 // sender knows (docs/internals/safety.md).
                 let from = Message::introduced_sender(message);
                 if let (Some(from), Some(introduction)) = (from, introduction) {
-                    self.node.core.introduce(from, introduction);
+                    let now = self.node.time();
+                    self.node.core.handle(now, Input::Introduction(from, introduction));
                 }
                 self.handle_and_tick(&Input::Peer(message.clone()));
             }
@@ -85,7 +85,7 @@ impl<'a> Run<'a> {
                 self.handle_and_tick(&Input::Tick);
             }
             Event::ProposeList => {
-                self.node.core.propose_wanted_members(self.node.time());
+                self.node.core.handle(self.node.time(), Input::ProposeWantedMembers);
                 self.handle_and_tick(&Input::Tick);
             }
             Event::ReplaceDisk => {
@@ -120,7 +120,7 @@ impl<'a> Run<'a> {
                 let Some(image) = &mut self.node.agent.image else { return false };
                 image.is_joined = true;
                 let session_id = image.session;
-                let position = self.node.core.log_position();
+                let position = self.node.core.status().log_position;
                 self.handle_archive_input(ArchiveInput::ImageJoined { session_id, position });
             }
             Event::Close(is_end_of_stream) => {
@@ -131,7 +131,9 @@ impl<'a> Run<'a> {
         }
         // Ends a nomination at once, because a nomination is only a wait. During this wait,
         // messages have the same effect as in a canvass.
-        if !self.setup.has_even_time && self.node.core.election_state() == ElectionState::Nominate {
+        if !self.setup.has_even_time
+            && self.node.core.status().election_state == ElectionState::Nominate
+        {
             self.node.now += EXPIRY_NS;
             self.handle_and_tick(&Input::Tick);
         }
@@ -158,7 +160,7 @@ impl<'a> Run<'a> {
     /// snapshot at that position or a later one exists.
     fn take_snapshot(&mut self) -> bool {
         let node = &mut self.node;
-        let commit_position = node.core.commit_position();
+        let commit_position = node.core.status().commit_position;
         let Some(last_committed) = index_of(commit_position).checked_sub(1) else { return false };
         // The request for a snapshot is an entry that a leader has to record itself (L5).
         let Some(entry) = node.disk.log.get(last_committed) else { return false };
@@ -172,10 +174,11 @@ impl<'a> Run<'a> {
     /// Appends a client's message. Returns false if this member is not a leader whose election is
     /// complete, or if the log has the maximum number of entries.
     fn append_message(&mut self) -> bool {
-        let (leader, term) = (self.node.id as u8, self.node.core.leadership_term_id().0 as i8);
+        let (leader, term) =
+            (self.node.id as u8, self.node.core.status().leadership_term_id.0 as i8);
         let entries = self.setup.entries;
         let Some(publication) = &mut self.node.agent.publication else { return false };
-        if publication.end() >= entries || !self.node.core.is_leading() {
+        if publication.end() >= entries || !self.node.core.status().is_leading {
             return false;
         }
         publication.entries.push(Entry { term, leader });
@@ -202,12 +205,12 @@ impl<'a> Run<'a> {
     fn write_own_entries(&mut self) -> bool {
         let Node { agent, disk, core, .. } = &mut self.node;
         let end = agent.publication.as_ref().map_or(0, Publication::end);
-        if !core.is_leading() || end <= disk.log.len().max(agent.written) {
+        if !core.status().is_leading || end <= disk.log.len().max(agent.written) {
             return false;
         }
         agent.written = end;
         let now = self.node.time();
-        self.node.core.handle_extension(now, Extension::Written(position_of(end)));
+        self.node.core.handle(now, Input::Written(position_of(end)));
         self.handle_and_tick(&Input::Tick);
         true
     }
@@ -249,9 +252,9 @@ impl<'a> Run<'a> {
     pub(crate) fn handle_and_tick(&mut self, input: &Input<'_>) {
         self.handle_input(input);
         for _ in 0..TICKS_MAX {
-            let state = self.node.core.election_state();
+            let state = self.node.core.status().election_state;
             self.handle_input(&Input::Tick);
-            if self.node.core.election_state() == state {
+            if self.node.core.status().election_state == state {
                 break;
             }
         }
@@ -259,13 +262,13 @@ impl<'a> Run<'a> {
 
     /// Passes an input to the core, then performs all actions that it requests.
     fn handle_input(&mut self, input: &Input<'_>) {
-        let before = self.node.core.election_state();
+        let before = self.node.core.status().election_state;
         self.node.now += 1;
         let now = self.node.time();
         self.node.core.handle(now, input.clone());
         self.expire_candidate_timeouts(before);
         let mut is_busy = true;
-        while is_busy && self.node.core.halted().is_none() {
+        while is_busy && self.node.core.status().halted.is_none() {
             is_busy = self.drain_peers()
                 | self.drain_archive()
                 | self.drain_log()
@@ -283,7 +286,7 @@ impl<'a> Run<'a> {
     /// With the advanced clock, a candidate that has waited and one that has not behave alike.
     fn expire_candidate_timeouts(&mut self, before: ElectionState) {
         let ballot = ElectionState::CandidateBallot;
-        let is_new_candidate = before != ballot && self.node.core.election_state() == ballot;
+        let is_new_candidate = before != ballot && self.node.core.status().election_state == ballot;
         // The clock is advanced only if the rule `vote_saved` is on. With this rule, the timeout of
         // the ballot begins later, once the candidate term is on disk. Without the rule, the
         // timeout has already begun, so an advanced clock would end the ballot at once.
@@ -309,6 +312,8 @@ impl<'a> Run<'a> {
         for action in actions {
             match action {
                 PeerAction::Persist(record) => self.persist(&record),
+                // The model has no transfers.
+                PeerAction::Transfer { .. } => {}
                 PeerAction::Send { to, message } => {
                     self.check_vote(&message);
                     if let Some(text) = self.node.wrong_acknowledgement(&message) {
@@ -316,7 +321,8 @@ impl<'a> Run<'a> {
                     }
                     let is_introducing = self.setup.has_introductions()
                         && Message::introduced_sender(&message).is_some();
-                    let introduction = is_introducing.then(|| self.node.core.introduction());
+                    let introduction =
+                        is_introducing.then(|| self.node.core.status().introduction());
                     let body = Body::Peer(message);
                     self.sends.push(Message { to: to.0 as usize, body, introduction });
                 }
@@ -403,7 +409,7 @@ impl<'a> Run<'a> {
     fn perform(&mut self, action: ArchiveAction) -> Option<ArchiveInput> {
         let recorded = position_of(self.node.disk.log.len());
         let recording_id = RecordingId(0);
-        let term = self.node.core.leadership_term_id().0;
+        let term = self.node.core.status().leadership_term_id.0;
         let agent = &mut self.node.agent;
         match action {
             ArchiveAction::LeaveLog => {
@@ -477,7 +483,7 @@ impl<'a> Run<'a> {
     /// Returns false if nothing was appended.
     fn drain_log(&mut self) -> bool {
         let node = &mut self.node;
-        let term = node.core.leadership_term_id().0 as i8;
+        let term = node.core.status().leadership_term_id.0 as i8;
         let now = Now { mono: Nanos(node.now), epoch: EPOCH };
         let (entries, leader) = (self.setup.entries, node.id as u8);
         let Some(publication) = &mut node.agent.publication else { return false };
@@ -494,14 +500,14 @@ impl<'a> Run<'a> {
     /// Passes the next entry of the log to the core. Returns false if there is none, or if the core
     /// may not read it yet. The first entry of a term is its `NewLeadershipTerm` event.
     fn read_next_entry(&mut self) -> bool {
-        let from = self.node.core.log_position();
+        let from = self.node.core.status().log_position;
         let next = index_of(from);
-        if self.node.core.log_limit() <= from {
+        if self.node.core.status().log_limit() <= from {
             return false;
         }
         let Some(&entry) = self.node.disk.log.get(next) else { return false };
         // Only a replay reads from the disk: the live log and a catch-up come from the leader.
-        if self.node.disk.damaged.contains(&next) && self.node.core.status().log_end().is_some() {
+        if self.node.disk.damaged.contains(&next) && self.node.core.status().log_end.is_some() {
             self.node.end_replay_at(next);
             return true;
         }
@@ -529,9 +535,9 @@ impl<'a> Run<'a> {
     /// Stores the messages that were sent only once, and that may arrive as long as the election
     /// state stays the same. Repeated messages are not stored: the core sends them at each tick.
     pub(crate) fn keep_phase_messages(&mut self) {
-        let state = self.node.core.election_state();
-        let is_no_candidate =
-            self.node.core.loss().is_some() || self.node.core.needed_hole().is_some();
+        let state = self.node.core.status().election_state;
+        let is_no_candidate = self.node.core.status().loss.is_some()
+            || self.node.core.status().repair().needed_hole.is_some();
         let may_still_arrive = |message: &&Message| {
             let Body::Peer(message) = &message.body else { return false };
             match message {

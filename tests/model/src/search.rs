@@ -86,7 +86,7 @@ pub struct Search {
 /// settled membership of term 2 (`@2`) and, after the semicolon, a proposed one of term 3. `1.2` is
 /// member 1 with a directory of incarnation 2.
 fn memberships(node: &Node) -> String {
-    let introduction = node.core.introduction();
+    let introduction = node.core.status().introduction();
     let seats = |membership: &Membership| {
         let seat = |seat: &Seat| format!("{}.{}", seat.member.0, seat.incarnation.0);
         let seats: Vec<String> = membership.seats.iter().map(seat).collect();
@@ -368,14 +368,14 @@ impl Search {
                 .map(|record| format!("{}@{}", record.term.0, record.base.0 / 32))
                 .collect();
             let core = &node.core;
-            let status = if core.election_state() == ElectionState::Closed {
-                format!("{:?} active", core.role())
+            let status = if core.status().election_state == ElectionState::Closed {
+                format!("{:?} active", core.status().role)
             } else {
-                format!("{:?}", core.election_state())
+                format!("{:?}", core.status().election_state)
             };
             text += &format!(
                 "{member}: {status} t{} v{} [{}] {} rec {} com {} | ",
-                core.leadership_term_id().0,
+                core.status().leadership_term_id.0,
                 node.disk.candidate_term,
                 log.join(","),
                 terms.join(" "),

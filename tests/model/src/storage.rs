@@ -181,13 +181,14 @@ impl Node {
             newest_at_source: None,
             own_snapshot: self.disk.snapshot_position(),
             log_start: position_of(self.disk.log_start),
-            committed: self.core.commit_position(),
+            committed: self.core.status().commit_position,
         };
         self.is_in_service() && copied.is_usable(setup.storage_rules)
     }
 
     fn is_in_service(&self) -> bool {
-        self.core.election_state() == ElectionState::Closed && self.core.loss().is_none()
+        self.core.status().election_state == ElectionState::Closed
+            && self.core.status().loss.is_none()
     }
 
     /// The installation that this member needs, because `source` has purged its next entry.
@@ -238,11 +239,11 @@ impl World {
 
     fn purge(&self, state: &State, member: usize) -> Option<StorageEvent> {
         let own = &self.member(state, member).node;
-        let term = own.core.leadership_term_id();
+        let term = own.core.status().leadership_term_id;
         let others = (0..self.setup.members).map(|other| &self.member(state, other).node);
         let other_snapshots: Vec<_> = others
             .filter(|it| it.id != member && it.is_in_service())
-            .filter(|it| it.core.leadership_term_id() == term)
+            .filter(|it| it.core.status().leadership_term_id == term)
             .map(|it| it.disk.snapshot_position())
             .collect();
         let purge = Purge {
@@ -250,7 +251,7 @@ impl World {
             keep: 1,
             other_snapshots: &other_snapshots,
             quorum: self.setup.quorum(),
-            committed: own.core.commit_position(),
+            committed: own.core.status().commit_position,
         };
         let start = index_of(purge.limits(self.setup.storage_rules).log);
         (own.is_in_service() && start > own.disk.log_start)
@@ -262,7 +263,7 @@ impl World {
         let own = &self.member(state, member).node;
         let start = self.member(state, own.agent.replication?.from).node.disk.log_start;
         let is_empty = own.disk.log.len() == own.disk.log_start;
-        let (applied, leader_log) = (own.core.log_position(), LeaderLog::Unchecked);
+        let (applied, leader_log) = (own.core.status().log_position, LeaderLog::Unchecked);
         let facts = Replication { recording_start: None, is_empty, applied, leader_log };
         let copies = facts.decide(self.setup.storage_rules) == ReplicationVerdict::Copy;
         (copies && is_empty && start > own.disk.log.len())

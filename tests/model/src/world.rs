@@ -191,7 +191,7 @@ impl World {
             let Body::Peer(message) = &startup_message.body else { return startup_message };
             let from =
                 Message::introduced_sender(message).and_then(|id| usize::try_from(id.0).ok());
-            let introduction_of = |from| self.member(state, from).node.core.introduction();
+            let introduction_of = |from| self.member(state, from).node.core.status().introduction();
             Message {
                 introduction: from.filter(|_| with_introductions).map(introduction_of),
                 ..startup_message

@@ -192,7 +192,7 @@ fn members_join_and_leave_without_loss_of_committed_entries() {
         let voter_counts: std::collections::BTreeSet<usize> = (states.iter())
             .flat_map(|state| [0, 1].map(|member| world.member(state, member)))
             .filter(|member| member.leads && member.commit_position > 0)
-            .map(|member| member.node.core.status().voters().len())
+            .map(|member| member.node.core.status().voters.len())
             .collect();
         assert_eq!(voter_counts, [1, 2].into());
     }

@@ -38,7 +38,7 @@ pub(crate) fn commit() -> Result<usize, Failure> {
             core.drain_clients(|_, _| Outcome::Done);
             admitted
         });
-        if !matches!(admitted, Admit::Append(_)) || core.commit_position() != end {
+        if !matches!(admitted, Admit::Append(_)) || core.status().commit_position != end {
             return Err(format!("message {number} is not committed: {admitted:?}").into());
         }
     }

@@ -94,11 +94,11 @@ impl LogConsumer for TimedCore<'_> {
     }
 
     fn position(&self) -> Position {
-        self.core.status().log_position()
+        self.core.status().log_position
     }
 
     fn end(&self) -> Option<Position> {
-        self.core.status().log_end()
+        self.core.status().log_end
     }
 
     fn take(&mut self, input: Input<'_>) {
@@ -106,7 +106,7 @@ impl LogConsumer for TimedCore<'_> {
     }
 
     fn take_rest(&mut self, position: Position) {
-        self.core.handle_extension(self.now, consensus::Extension::RestOfMessage(position));
+        self.core.handle(self.now, Input::RestOfMessage(position));
     }
 }
 

@@ -76,16 +76,6 @@ impl LogPublisher {
         outcome(self.publication.offer_vectored(&[&self.buffer, payload]))
     }
 
-    /// Appends a marker or a fingerprint. Fails like [`Self::append`].
-    pub(crate) fn append_own(
-        &mut self,
-        entry: &FingerprintMessage,
-    ) -> Result<Outcome, AppendError> {
-        self.buffer.resize(entry.encoded_length(), 0);
-        entry.encode(&mut self.buffer)?;
-        outcome(self.publication.offer(&self.buffer))
-    }
-
     /// Appends an entry of a feature. Fails like [`Self::append`].
     pub(crate) fn append_entry<'a>(
         &mut self,
@@ -153,7 +143,13 @@ pub fn encode<'a>(
     before: Position,
     buffer: &mut Vec<u8>,
 ) -> Result<&'a [u8], EncodeError> {
-    let mut message = to_wire(action);
+    let mut message = match to_wire(action) {
+        Entry::Event(event) => event,
+        Entry::Fingerprint(message) => {
+            buffer.resize(message.encoded_length(), 0);
+            return message.encode(buffer).map(|_| &[][..]);
+        }
+    };
     let length = message.encoded_length();
     let after = position_after(before, length);
     match &mut message {
@@ -177,10 +173,17 @@ fn position_after(before: Position, length: usize) -> Position {
     Position(before.0 + i64::from(align_frame(framed)))
 }
 
+/// An entry of the log in Aeron's schema, or in that of fingerprints.
+enum Entry<'a> {
+    Event(Log<'a>),
+    Fingerprint(&'a FingerprintMessage),
+}
+
 /// Converts an action to its message. If the message has the field `log_position`, this function
 /// sets the field to 0. The caller replaces the 0 by the position at which the message ends.
-fn to_wire<'a>(action: &LogAction<'a>) -> Log<'a> {
-    match *action {
+fn to_wire<'a>(action: &LogAction<'a>) -> Entry<'a> {
+    Entry::Event(match *action {
+        LogAction::Fingerprint(message) => return Entry::Fingerprint(message),
         LogAction::NewLeadershipTerm {
             leadership_term_id,
             timestamp,
@@ -247,7 +250,7 @@ fn to_wire<'a>(action: &LogAction<'a>) -> Log<'a> {
                 timestamp,
             })
         }
-    }
+    })
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Performs the actions that the core, [`consensus::Consensus`], requests.
 
-use consensus::{CatchupPosition, Outcome, PeerAction, PeerMessage, RecordingId, SnapshotCommand};
+use consensus::{CatchupPosition, Outcome, PeerAction, PeerMessage, RecordingId};
 use runtime::{Halt, Now};
-use wire::cluster::retention::{self as wire_retention, CancelSnapshot, TakeSnapshot};
 
 use super::durations::Durations;
 use super::{Member, clients, event_log, failed};
@@ -23,7 +22,6 @@ pub(super) fn perform(
     let mut done = perform_peer_actions(member, now)?;
     done += perform_archive_actions(member, features, durations, now)?;
     done += perform_service_actions(member, now)?;
-    done += send_snapshot_commands(member)?;
     done += clients::perform_actions(member, now);
     done += perform_log_actions(member, now)?;
     Ok(done)
@@ -38,7 +36,7 @@ fn perform_peer_actions(member: &mut Member, now: Now) -> Result<usize, Halt> {
     // `consensus::Introduction`.
     let introduction = core.status().due_introduction();
     let introduction = introduction.as_ref();
-    let mut batched = core.status().batched_records();
+    let mut batched = core.status().batched_records;
     let done = core.drain_peers(|action| match action {
         // The directory must name the log before it has a part of that log.
         PeerAction::Persist(_) if facts.is_writing_identity => Outcome::BackPressured,
@@ -74,6 +72,10 @@ fn perform_peer_actions(member: &mut Member, now: Now) -> Result<usize, Halt> {
             }
             Outcome::Done
         }
+        PeerAction::Transfer { to, message } => {
+            peers.send_to(*to, |buffer| message.encode(buffer));
+            Outcome::Done
+        }
     });
     errors.0.extend(persister.take_finding());
     failure.map_or(Ok(done), Err)
@@ -87,7 +89,7 @@ fn perform_archive_actions(
 ) -> Result<usize, Halt> {
     let Member { core, log, settings, events, .. } = member;
     let mut failure = None;
-    let applied = core.status().log_position();
+    let applied = core.status().log_position;
     let done = core.drain_archive(|action| {
         if features.snapshot_join.must_delay(action, (log, applied), now) {
             return Outcome::BackPressured;
@@ -100,7 +102,9 @@ fn perform_archive_actions(
     while let Some(request) = log.next_request_to_core() {
         match request {
             RequestToCore::CatchupEndpoint(member) => {
-                if let Some(endpoint) = core.status().catchup_endpoint(member) {
+                if let Some(endpoint) =
+                    core.status().member(member).and_then(|it| it.catchup_endpoint)
+                {
                     log.give_catchup_endpoint(member, endpoint);
                 }
             }
@@ -118,13 +122,13 @@ fn perform_archive_actions(
 }
 
 fn perform_service_actions(member: &mut Member, now: Now) -> Result<usize, Halt> {
-    let Member { core, services, log, settings, .. } = member;
-    let member_id = settings.own.id.0;
+    let Member { core, services, log, settings, config, .. } = member;
+    let (member_id, snapshot_rate) = (settings.own.id.0, i64::from(config.snapshots.rate.0));
     let mut failure = None;
     let done = core.drain_services(|action| {
         let (channel, stream_id) = log.log_source().unwrap_or_default();
         let source = LogSource { member_id, channel: &channel, stream_id };
-        services.perform(action, source).unwrap_or_else(|error| {
+        services.perform(action, source, snapshot_rate).unwrap_or_else(|error| {
             failure = Some(failed(error));
             Outcome::BackPressured
         })
@@ -134,24 +138,6 @@ fn perform_service_actions(member: &mut Member, now: Now) -> Result<usize, Halt>
     }
     let answered = services.answer(core, &settings.members, member_id, now).map_err(failed)?;
     Ok(done + answered)
-}
-
-/// Sends the core's commands for snapshots to the services. Returns how many were sent.
-fn send_snapshot_commands(member: &mut Member) -> Result<usize, Halt> {
-    let (services, rate) = (&mut member.services, i64::from(member.config.snapshots.rate.0));
-    let mut failure = None;
-    let done = member.core.drain_snapshot_commands(|command| {
-        let message: wire_retention::SnapshotCommand = match command {
-            SnapshotCommand::Take(at) => TakeSnapshot { log_position: at.0, rate }.into(),
-            SnapshotCommand::Cancel(at) => CancelSnapshot { log_position: at.0 }.into(),
-            _ => return Outcome::Done,
-        };
-        services.command_snapshot(&message).unwrap_or_else(|error| {
-            failure = Some(failed(error));
-            Outcome::BackPressured
-        })
-    });
-    failure.map_or(Ok(done), Err)
 }
 
 fn perform_log_actions(member: &mut Member, now: Now) -> Result<usize, Halt> {

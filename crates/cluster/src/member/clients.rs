@@ -4,7 +4,9 @@ mod messages;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use consensus::{ClientAction, ClientInput, ClusterSessionId, ElectionState, Input, Outcome};
+use consensus::{
+    ClientAction, ClientInput, ClientNotice, ClusterSessionId, ElectionState, Input, Outcome,
+};
 use runtime::identity::Identity;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::bytes::EncodeError;
@@ -81,11 +83,11 @@ pub(super) fn advance(member: &mut Member, now: Now) -> Nanos {
         verdict == Verdict::Pending
     });
     let next_poll = if undecided.is_empty() { Nanos::MAX } else { now.mono + SHORT_TICK_INTERVAL };
-    if core.status().election_state() != ElectionState::Closed || core.status().halted().is_some() {
+    if core.status().election_state != ElectionState::Closed || core.status().halted.is_some() {
         ingress.close();
         return Nanos::MAX;
     }
-    ingress.open(core.status().is_leading());
+    ingress.open(core.status().is_leading);
     let next_request = ingress.advance(
         now,
         |input| core.handle(now, Input::Client(input)),
@@ -101,9 +103,9 @@ pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> R
     let Clients { ingress, sessions, authenticator, room, .. } = clients;
     // An election may have begun since the last full pass. Only full passes close ingress.
     if !ingress.is_open()
-        || facts.is_identity_awaited && core.status().is_leading()
-        || core.status().election_state() != ElectionState::Closed
-        || core.status().halted().is_some()
+        || facts.is_identity_awaited && core.status().is_leading
+        || core.status().election_state != ElectionState::Closed
+        || core.status().halted.is_some()
     {
         return Ok(Work::NONE);
     }
@@ -142,7 +144,7 @@ pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> R
 }
 
 pub(super) fn perform_actions(member: &mut Member, now: Now) -> usize {
-    let Member { core, clients, errors, events, .. } = member;
+    let Member { core, clients, errors, events, settings, .. } = member;
     let Clients { egress, ingress, sessions, authenticator, undecided, verdicts, keys, .. } =
         clients;
     let done = core.drain_clients(|session, action| {
@@ -183,6 +185,12 @@ pub(super) fn perform_actions(member: &mut Member, now: Now) -> usize {
                 undecided.remove(&session);
                 keys.remove(&session);
                 Outcome::Done
+            }
+            ClientAction::Notice(notice) => {
+                if matches!(notice, ClientNotice::Divert(_)) {
+                    ingress.expect_new_image(session);
+                }
+                egress.send_notice(session, notice, settings)
             }
             other => egress.send(session, other).unwrap_or_else(|error| {
                 errors.report(Event::NotEncoded(error));

@@ -106,16 +106,16 @@ impl Gauge {
     pub fn value(self, core: &Consensus) -> Option<i64> {
         let count = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         Some(match self {
-            Self::ModuleState => core.status().module_state() as i64,
-            Self::NodeRole => core.status().role() as i64,
-            Self::ControlToggle => core.status().toggle() as i64,
-            Self::CommitPosition => core.status().commit_position().0,
-            Self::SnapshotCount => count(core.status().counters().snapshots),
-            Self::ElectionState => core.status().election_state() as i64,
-            Self::TimedOutClients => count(core.status().timed_out_sessions()),
-            Self::ElectionCount => count(core.status().counters().elections),
-            Self::LeadershipTermId => core.status().leadership_term_id().0,
-            Self::SnapshotResult => core.status().snapshot_result().map_or(0, |result| {
+            Self::ModuleState => core.status().module_state as i64,
+            Self::NodeRole => core.status().role as i64,
+            Self::ControlToggle => core.status().toggle as i64,
+            Self::CommitPosition => core.status().commit_position.0,
+            Self::SnapshotCount => count(core.status().counters.snapshots),
+            Self::ElectionState => core.status().election_state as i64,
+            Self::TimedOutClients => count(core.status().counters.timed_out_sessions),
+            Self::ElectionCount => count(core.status().counters.elections),
+            Self::LeadershipTermId => core.status().leadership_term_id.0,
+            Self::SnapshotResult => core.status().snapshots().result.map_or(0, |result| {
                 if result.is_taken { result.position.0 } else { -result.position.0 }
             }),
             Self::Errors

@@ -28,10 +28,10 @@ impl Durations {
         if stall.exceeded {
             gauges.update(Gauge::CyclesExceeded, |count| count + 1);
         }
-        if let Some(began) = self.snapshot_began.filter(|_| core.status().is_leading()) {
+        if let Some(began) = self.snapshot_began.filter(|_| core.status().is_leading) {
             facts.next_snapshot_at = now.mono + (now.mono - began).min(SNAPSHOT_PAUSE_MAX);
         }
-        if core.status().module_state() == ModuleState::Snapshot {
+        if core.status().module_state == ModuleState::Snapshot {
             self.snapshot_began.get_or_insert(now.mono);
         } else if let Some(began) = self.snapshot_began.take() {
             let duration = now.mono - began;

@@ -45,11 +45,11 @@ pub(super) fn log_changes(member: &Member, logged: &mut Option<LoggedState>) {
 impl LoggedState {
     fn of(core: &Consensus) -> Self {
         Self {
-            module: core.status().module_state(),
-            election: core.status().election_state(),
-            role: core.status().role(),
-            term: core.status().leadership_term_id(),
-            leader: core.status().leader(),
+            module: core.status().module_state,
+            election: core.status().election_state,
+            role: core.status().role,
+            term: core.status().leadership_term_id,
+            leader: core.status().leader,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use consensus::{Extension, Input, Outcome, Toggle};
+use consensus::{Event, Input, Outcome, Toggle};
 use runtime::{Halt, Now, Work};
 use wire::counters::table::member::UNAUTHORISED;
 
@@ -31,11 +31,11 @@ pub(super) fn from_archive(
     // crash, and would lack these entries.
     if persister.bind(log.recording_id()).map_err(failed)? == Outcome::Done {
         if let Some(id) = log.recording_id() {
-            core.handle_extension(now, Extension::RecordingId(id));
+            core.handle(now, Input::RecordingId(id));
         }
         held.drain(..).for_each(|input| core.handle(now, input));
         if let Some(position) = log.written() {
-            core.handle_extension(now, Extension::Written(position));
+            core.handle(now, Input::Written(position));
         }
     }
     Ok(work)
@@ -45,12 +45,12 @@ pub(super) fn from_archive(
 pub(super) fn from_members(member: &mut Member, features: &mut Features, now: Now) -> Work {
     let Member { core, peers, errors, events, .. } = member;
     while let Some(id) = peers.identities.next_withdrawn() {
-        core.handle_extension(now, Extension::MemberExcluded(id));
+        core.handle(now, Input::MemberExcluded(id));
     }
     let fragments = peers.receive_introduced(
         |introduction, message| {
             if let Some((from, introduction)) = introduction {
-                core.handle_extension(now, Extension::Introduction(from, &introduction));
+                core.handle(now, Input::Introduction(from, &introduction));
             }
             events.log_all(|| event_log::received(&message));
             features.on_core_message(&message, now);
@@ -77,7 +77,8 @@ pub(super) fn from_services(member: &mut Member, now: Now) -> Work {
     );
     for it in services.files.progress.drain(..) {
         let position = wire::position::Position(it.log_position);
-        core.on_snapshot_progress(position, it.has_ended.then_some(it.is_recorded));
+        let is_recorded = it.has_ended.then_some(it.is_recorded);
+        core.handle(now, Input::SnapshotProgress { position, is_recorded });
     }
     Work::done(fragments)
 }
@@ -95,11 +96,14 @@ pub(super) fn less_frequent(member: &mut Member, now: Now) -> Work {
         }
         errors.report(fault);
     }
-    while let Some(id) = core.take_discarded_recording() {
-        log.discard_snapshot(id, now);
+    while let Some(event) = core.poll_event() {
+        match event {
+            Event::RecordingDiscarded(id) => log.discard_snapshot(id, now),
+            Event::SnapshotEnded(result) => errors.0.extend(module_state::describe(&result)),
+            Event::Clock(notice) => errors.0.extend([halt::describe_clock(&notice)]),
+            Event::Transferred(result) => facts.transfer_result = Some(result),
+        }
     }
-    errors.0.extend(core.take_snapshot_result().and_then(module_state::describe));
-    errors.0.extend(core.take_clock_notice().as_ref().map(halt::describe_clock));
     let due = services.watch(now, |input| core.handle(now, Input::Service(input)));
     peers.advance(now, |error| errors.report(error));
     if let count @ 1.. = peers.take_unauthorised() {
@@ -119,7 +123,7 @@ pub(super) fn less_frequent(member: &mut Member, now: Now) -> Work {
 /// Reads the log up to the limit that the core sets.
 pub(super) fn from_log(member: &mut Member, now: Now) -> Result<Work, Halt> {
     let Member { core, log, config, .. } = member;
-    let skipped = if core.status().skips_live_log() { log.skip_live_log() } else { 0 };
+    let skipped = if core.status().skips_live_log { log.skip_live_log() } else { 0 };
     let Some((image, follower)) = log.reader() else { return Ok(Work::done(skipped)) };
     let limit = usize::try_from(config.limits.log_fragment_limit.max(1)).unwrap_or(1);
     let read = follower.poll(image, limit, &mut TimedCore { core, now }).map_err(failed)?;

@@ -207,9 +207,9 @@ impl ConsensusModule {
     #[cold]
     fn prepare_to_close(&mut self, now: Now) {
         if let Stage::Running(module) = &mut self.stage {
-            module.member.core.handle_extension(now, consensus::Extension::CloseRequest);
+            module.member.core.handle(now, consensus::Input::CloseRequest);
         }
-        if self.core().is_none_or(|core| core.status().may_close()) {
+        if self.core().is_none_or(|core| core.status().transfer().may_close) {
             self.close_handle.set_prepared();
         }
     }

@@ -94,6 +94,8 @@ pub(crate) struct Facts {
     /// through the last one could wait through any number of further ones.
     pub(crate) next_snapshot_at: Nanos,
     pub(crate) standbys: Standbys,
+    /// The result of a transfer of leadership, until the operator is told.
+    pub(crate) transfer_result: Option<Result<MemberId, consensus::TransferError>>,
     service_positions: ServicePositions,
 }
 
@@ -109,15 +111,15 @@ impl Member {
     /// Whether the election is complete, and the module is active.
     #[inline]
     pub(crate) fn is_steady(&self) -> bool {
-        self.core.status().election_state() == ElectionState::Closed
-            && self.core.status().module_state() == ModuleState::Active
+        self.core.status().election_state == ElectionState::Closed
+            && self.core.status().module_state == ModuleState::Active
     }
 
     /// Up to where all services have executed the log; `None` if none of them reads a log.
     pub(crate) fn service_position(&mut self, now: Now) -> Option<Position> {
         let Self { handle, core, config, settings, facts, .. } = self;
         let streams = [config.channels.log_stream_id, config.channels.replay_stream_id];
-        let step = (core.status().leadership_term_id(), core.status().election_state());
+        let step = (core.status().leadership_term_id, core.status().election_state);
         let count = settings.consensus.service_count;
         facts.service_positions.slowest(handle, (streams, count), step, now.mono)
     }

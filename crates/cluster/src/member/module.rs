@@ -80,7 +80,7 @@ impl Module {
             work = done.due(self.mark_file.beat(now)).due(now.mono + ACTIVE_TICK_INTERVAL);
             durations.measure(member, now);
             self.recovery.as_mut().map(Resource::poll).transpose().map_err(failed)?;
-            if member.core.status().module_state() != ModuleState::Init {
+            if member.core.status().module_state != ModuleState::Init {
                 self.recovery = None;
                 member.facts.loading.clear();
             }
@@ -89,7 +89,7 @@ impl Module {
         if work.done > 0 || !member.is_steady() {
             timer.on_rare_event(now);
         }
-        if member.core.status().halted().is_none() {
+        if member.core.status().halted.is_none() {
             work =
                 work.and(inputs::from_archive(member, &mut self.held_inputs, is_full_pass, now)?);
             work = work.and(inputs::from_members(member, features, now));
@@ -129,7 +129,7 @@ impl Module {
     /// When the next timer of a service is due, on the monotonic clock. `Nanos::MAX` if there is
     /// none, or if this member does not lead.
     fn next_timer(&self, now: Now) -> Nanos {
-        if !self.member.core.status().is_leading() {
+        if !self.member.core.status().is_leading {
             return Nanos::MAX;
         }
         let Some(deadline) = self.member.core.status().next_timer() else { return Nanos::MAX };
@@ -144,9 +144,9 @@ impl Module {
     /// After the core has halted: ends the module once the last records are durable, at the latest
     /// after [`SHUTDOWN_TIMEOUT`].
     fn check_end(&mut self, now: Now) -> Result<(), Halt> {
-        let Some(reason) = self.member.core.status().halted() else { return Ok(()) };
+        let Some(reason) = self.member.core.status().halted else { return Ok(()) };
         let ends_at = *self.ends_at.get_or_insert(now.mono + SHUTDOWN_TIMEOUT);
-        if !self.member.core.status().is_persisted() && now.mono < ends_at {
+        if !self.member.core.status().is_persisted && now.mono < ends_at {
             return Ok(());
         }
         if *reason == consensus::Halt::Terminated {
@@ -175,8 +175,9 @@ impl Module {
 
 fn watch_snapshot(Member { core, facts, .. }: &mut Member, since: &mut Option<Nanos>, now: Now) {
     let status = core.status();
-    let is_busy = !facts.loading.is_empty() || status.module_state() == ModuleState::Snapshot;
-    let is_waiting = is_busy && status.election_state() != ElectionState::Closed;
+    let is_busy = !facts.loading.is_empty() || status.module_state == ModuleState::Snapshot;
+    let is_waiting = is_busy && status.election_state != ElectionState::Closed;
     *since = is_waiting.then(|| since.unwrap_or(now.mono));
-    core.set_snapshot_overdue(since.is_some_and(|at| now.mono >= at + SNAPSHOT_PATIENCE));
+    let is_overdue = since.is_some_and(|at| now.mono >= at + SNAPSHOT_PATIENCE);
+    core.handle(now, Input::SnapshotOverdue(is_overdue));
 }

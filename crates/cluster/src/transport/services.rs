@@ -17,7 +17,6 @@ use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
 use wire::cluster::files::FileMessage;
 use wire::cluster::fingerprint::{Failed, FingerprintMessage, StateVote};
-use wire::cluster::retention::SnapshotCommand;
 use wire::cluster::rules::{ReleaseReport, RulesReport, SecretReport};
 use wire::cluster::snapshot_join::LaterSnapshotMessage;
 use wire::cluster::state_hash::StateHash;
@@ -295,18 +294,6 @@ impl Services {
         self.next_watch
     }
 
-    /// Tells the services to take or cancel a snapshot. Used when this member is a follower, and is
-    /// the only member that takes the snapshot. Fails like [`Services::perform`].
-    pub(crate) fn command_snapshot(
-        &self,
-        command: &SnapshotCommand,
-    ) -> Result<Outcome, ServicesError> {
-        let mut bytes = [0; 32];
-        let length = command.encode(&mut bytes)?;
-        let is_sent = offer(&self.publication, &bytes[..length])?;
-        Ok(if is_sent { Outcome::Done } else { Outcome::BackPressured })
-    }
-
     /// Sends an action of the core to the services.
     ///
     /// # Errors
@@ -316,8 +303,9 @@ impl Services {
         &mut self,
         action: &ServiceAction,
         log: LogSource<'_>,
+        snapshot_rate: i64,
     ) -> Result<Outcome, ServicesError> {
-        codec::encode(action, log, &mut self.buffer)?;
+        codec::encode(action, log, snapshot_rate, &mut self.buffer)?;
         Ok(if offer(&self.publication, &self.buffer)? {
             Outcome::Done
         } else {

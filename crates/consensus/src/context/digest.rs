@@ -140,47 +140,26 @@ impl Consensus {
     /// Call this only for a core that has no sessions, services, timers or operator requests. Its
     /// queues must be drained, its wall clock must stand still, and no two inputs may have the same
     /// time.
-    #[doc(hidden)]
     pub fn digest(&self, with_fine_steps: bool, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
-        let Self { ctx, election, is_log_back_pressured: _, transfers: _, reads: _, reply: _ } =
-            self;
+        let Self {
+            ctx,
+            election,
+            is_log_back_pressured: _,
+            transfers: _,
+            reads: _,
+            reply: _,
+            has_state_hash: _,
+            marker_due: _,
+        } = self;
         let mut writer = DigestWriter { rename, word, with_fine_steps };
         ctx.digest(election, &mut writer);
         election.digest(ctx, &mut writer);
-    }
-
-    /// The highest term in which this member voted, was candidate or followed a leader. This term
-    /// might not be stored durably yet.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn candidate_term(&self) -> LeadershipTermId {
-        self.ctx.votes.candidate()
-    }
-
-    /// The earlier name of [`Self::is_forced_election_due`].
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to is_forced_election_due")]
-    #[must_use]
-    pub fn is_escape_due(&self) -> bool {
-        self.is_forced_election_due()
-    }
-
-    /// Whether enough time has passed to force another election (V2).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_forced_election_due(&self) -> bool {
-        is_due(
-            self.ctx.history.last_forced_election,
-            self.ctx.wait(Wait::ForcedElection),
-            self.ctx.mono(),
-        )
     }
 }
 
 impl PeerMessage {
     /// Passes the words of this message's digest to `word`. Leaves out the fields on which no
     /// decision in the model depends, such as timestamps.
-    #[doc(hidden)]
     pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         self.write_digest(&mut DigestWriter { rename, word, with_fine_steps: true });
     }
@@ -273,7 +252,6 @@ impl Context {
 
 impl KnownMemberships {
     /// Passes the words of these memberships' digest to `word`.
-    #[doc(hidden)]
     pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         let mut writer = DigestWriter { rename, word, with_fine_steps: true };
         writer.flag(self.settled.is_some());
@@ -283,7 +261,6 @@ impl KnownMemberships {
 
 impl Introduction {
     /// Passes the words of this introduction's digest to `word`.
-    #[doc(hidden)]
     pub fn digest(&self, rename: Rename<'_>, word: &mut dyn FnMut(i64)) {
         word(self.incarnation.0);
         word(self.candidate.0);

@@ -121,6 +121,14 @@ pub struct Counters {
     pub losses: u64,
     /// How often a lost part of the log was recovered.
     pub regains: u64,
+    /// Sessions closed by a timeout (counter type 213).
+    pub timed_out_sessions: u64,
+    /// Clients that were refused, because too many sessions were open.
+    pub sessions_over_limit: u64,
+    /// How often this member has handed over its leadership.
+    pub transfers: u64,
+    /// Snapshots that this member has recorded alone.
+    pub snapshots_alone: u64,
 }
 
 /// Results of earlier elections that affect the next one.

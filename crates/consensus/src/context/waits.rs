@@ -387,7 +387,6 @@ fn outages(waits: &Waits) -> [i64; 3] {
 impl Timeouts {
     /// For tests: the members' part of each kind of outage on a quiet machine, in milliseconds. The
     /// kinds are a leader's disk or link, its ingress, and its service.
-    #[doc(hidden)]
     #[must_use]
     pub fn outages(self) -> [i64; 3] {
         outages(&Waits::new(self, 1))

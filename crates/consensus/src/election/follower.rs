@@ -109,6 +109,7 @@ fn request_catchup(ctx: &mut Context, leader: MemberId, term: LeadershipTermId) 
 }
 
 impl Follower {
+    #[inline]
     pub(crate) fn state(&self) -> ElectionState {
         match &self.step {
             Step::Repair | Step::Listing(_) | Step::Replication { .. } => {
@@ -141,6 +142,7 @@ impl Follower {
     }
 
     /// End of the replay that this member reads now; `None` if it reads no replay.
+    #[inline]
     pub(crate) fn replay_end(&self) -> Option<Position> {
         match &self.step {
             Step::Replay(Some(replay)) if replay.is_reading() => Some(replay.to),

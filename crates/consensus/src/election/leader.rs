@@ -109,6 +109,7 @@ pub(crate) fn win(ctx: &mut Context) -> Election {
 }
 
 impl Leader {
+    #[inline]
     pub(crate) fn state(&self) -> ElectionState {
         match self.step {
             Step::Replication => ElectionState::LeaderLogReplication,
@@ -165,6 +166,7 @@ impl Leader {
         }
     }
 
+    #[inline]
     pub(crate) fn is_election_complete(&self) -> bool {
         matches!(self.step, Step::Leading)
     }
@@ -186,6 +188,7 @@ impl Leader {
 
     /// How far this member may read the log: up to the base of its term while it replays its
     /// recording. Otherwise `None`, because a leader does not read what it appends.
+    #[inline]
     pub(crate) fn read_limit(&self) -> Option<Position> {
         match &self.step {
             Step::Replay(replay) if replay.is_reading() => Some(self.base),
@@ -194,6 +197,7 @@ impl Leader {
     }
 
     /// End of the replay that this member reads now; `None` if it reads no replay.
+    #[inline]
     pub(crate) fn replay_end(&self) -> Option<Position> {
         self.read_limit()
     }

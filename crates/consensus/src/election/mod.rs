@@ -82,6 +82,7 @@ pub(crate) enum Election {
 
 impl Election {
     /// The state that the election counter shows.
+    #[inline]
     pub(crate) fn state(&self) -> ElectionState {
         match self {
             Self::Starting | Self::Init => ElectionState::Init,
@@ -95,7 +96,7 @@ impl Election {
         }
     }
 
-    /// See [`crate::Consensus::tick_due`].
+    /// See [`crate::Status::tick_due`].
     pub(crate) fn tick_due(&self, ctx: &Context) -> Option<Nanos> {
         match self {
             Self::Leader(phase) => phase.tick_due(ctx),
@@ -105,6 +106,7 @@ impl Election {
     }
 
     /// End of the replay that this member reads now; `None` if it reads no replay.
+    #[inline]
     pub(crate) fn replay_end(&self) -> Option<Position> {
         match self {
             Self::Leader(leader) => leader.replay_end(),

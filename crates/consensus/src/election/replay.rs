@@ -51,6 +51,7 @@ impl Replay {
         writer.word(*step as i64);
     }
 
+    #[inline]
     pub(crate) fn is_reading(&self) -> bool {
         self.step == Step::Reading
     }

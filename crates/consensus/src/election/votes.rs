@@ -15,6 +15,7 @@ impl Votes {
     }
 
     /// The highest term in which this member voted, was candidate or followed a leader.
+    #[inline]
     pub(crate) const fn candidate(&self) -> LeadershipTermId {
         self.candidate
     }

@@ -11,7 +11,7 @@ mod activation;
 mod recorder;
 mod votes;
 
-use wire::cluster::fingerprint::FingerprintMessage;
+use wire::cluster::fingerprint::StateVote;
 use wire::cluster::rules::Signal;
 use wire::time::{Nanos, Now};
 
@@ -19,16 +19,15 @@ pub use activation::{Awaited, FormatOptions};
 pub use recorder::{Entry, Intent, Recorder};
 pub use votes::Doubt;
 
+use crate::Consensus;
 use crate::context::Context;
 use crate::interface::action::{LogAction, Outcome};
 use crate::interface::id::{CorrelationId, MemberId};
 use crate::interface::input::Control;
 use crate::state::control::ModuleState;
-use crate::{Consensus, Status};
 
 /// A rule of fingerprints. A test switches it off to show what fails without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FingerprintRule {
     /// A fingerprint is the hash of a quorum, and not that of the leader.
     Quorum,
@@ -38,18 +37,8 @@ pub enum FingerprintRule {
     Failures,
 }
 
-/// What [`Consensus::drain_fingerprints`] appends.
-#[derive(Clone, Copy, Debug)]
-pub enum Append<'a> {
-    /// An event that Aeron knows too.
-    Event(&'a LogAction<'a>),
-    /// A marker or a fingerprint.
-    Message(FingerprintMessage),
-}
-
 /// Why a leader does not activate the newest format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NotActivated {
     /// This member does not lead.
     NotLeader,
@@ -94,13 +83,11 @@ impl Context {
 
 impl Consensus {
     /// Switches a rule off, for tests.
-    #[doc(hidden)]
     pub const fn switch_off_for_fingerprints(&mut self, rule: FingerprintRule) {
         self.ctx.fingerprints.switch_off(rule);
     }
 
     /// Puts the newest format in force, if all members know it.
-    #[doc(hidden)]
     pub fn activate(&mut self, now: Now) -> Result<(), NotActivated> {
         self.ctx.now = now;
         if !self.leads() {
@@ -116,13 +103,22 @@ impl Consensus {
         Ok(())
     }
 
-    /// As the leader: calls `append` for each marker or fingerprint that is due. Call it after
-    /// [`Consensus::drain_log`]. Returns their number, and when the next call is due.
-    #[doc(hidden)]
-    pub fn drain_fingerprints(
+    pub(crate) fn on_state_vote(&mut self, vote: StateVote, now: Now) {
+        let member = MemberId(vote.member_id);
+        let is_own = member == self.ctx.id();
+        // A service that has lost its hash in a release must not stop the markers.
+        self.has_state_hash |= is_own && (vote.has_hash || vote.format > 0);
+        if is_own || self.ctx.members.contains(member) {
+            self.ctx.fingerprints.on_vote(vote, now.mono);
+        }
+    }
+
+    /// As the leader: calls `append` for each marker or fingerprint that is due. Returns their number,
+    /// and when the next call is due.
+    pub(crate) fn drain_fingerprints(
         &mut self,
         now: Now,
-        mut append: impl FnMut(Append<'_>) -> Outcome,
+        mut append: impl FnMut(&LogAction<'_>) -> Outcome,
     ) -> (usize, Nanos) {
         let (leads, is_handing_over) = (self.leads(), self.transfers.blocks_events());
         let ctx = &mut self.ctx;
@@ -145,16 +141,18 @@ impl Consensus {
             // Markers and fingerprints have no time stamp, so they leave the log's time as it is.
             let timestamp = if entry == Entry::Format { ctx.log_time() } else { ctx.log.time };
             let outcome = match entry {
-                Entry::Format => append(Append::Event(&LogAction::Timer {
+                Entry::Format => append(&LogAction::Timer {
                     leadership_term_id: ctx.leadership.term,
                     correlation_id: CorrelationId(
                         Signal::Format(ctx.fingerprints.signalled_format()).id(),
                     ),
                     timestamp,
-                })),
-                Entry::Marker(marker) => append(Append::Message(marker.into())),
-                Entry::Fingerprint(fingerprint) => append(Append::Message(fingerprint.into())),
-                Entry::Failed(failed) => append(Append::Message(failed.into())),
+                }),
+                Entry::Marker(marker) => append(&LogAction::Fingerprint(&marker.into())),
+                Entry::Fingerprint(fingerprint) => {
+                    append(&LogAction::Fingerprint(&fingerprint.into()))
+                }
+                Entry::Failed(failed) => append(&LogAction::Fingerprint(&failed.into())),
             };
             let Outcome::Appended(position) = outcome else {
                 return (count, now.mono + Nanos::from_millis(1));
@@ -168,22 +166,5 @@ impl Consensus {
             count += 1;
         }
         (count, ctx.fingerprints.due(intent, now.mono))
-    }
-}
-
-impl<'a> Status<'a> {
-    /// The votes about the states of services, and what this member makes of them while it leads.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn fingerprints(self) -> &'a Recorder {
-        &self.0.ctx.fingerprints
-    }
-
-    /// What the newest format waits for, and the rest of the delay; `None` if it is in force.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn awaited_for_format(self, now: Nanos) -> Option<(Awaited, Nanos)> {
-        let ctx = &self.0.ctx;
-        ctx.fingerprints.awaited(ctx.members.iter().map(|it| it.id), self.0.leads(), now)
     }
 }

@@ -16,7 +16,6 @@ const LIFETIME: Nanos = Nanos::from_secs(1);
 
 /// Why a marker has no fingerprint yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Doubt {
     /// The services of fewer members than a quorum have reached the marker.
     TooFewVotes,

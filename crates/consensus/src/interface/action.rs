@@ -16,6 +16,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use wire::cluster::fingerprint::FingerprintMessage;
+use wire::cluster::transfer::{MemberTransfer, TransferNotice};
 use wire::position::Position;
 
 use crate::interface::id::{
@@ -49,6 +51,14 @@ pub enum PeerAction {
         to: MemberId,
         /// The message.
         message: PeerMessage,
+    },
+    /// Send a message about a transfer of leadership, or drop it. It does not wait for records, and
+    /// is offered only once.
+    Transfer {
+        /// The receiver.
+        to: MemberId,
+        /// The message.
+        message: MemberTransfer,
     },
 }
 
@@ -232,6 +242,8 @@ pub enum LogAction<'a> {
         timestamp: i64,
         payload: &'a [u8],
     },
+    /// A marker, a fingerprint or a failed handler (docs/internals/fingerprints.md).
+    Fingerprint(&'a FingerprintMessage),
 }
 
 /// An action for one client, or for the authenticator.
@@ -291,6 +303,21 @@ pub enum ClientAction {
     },
     /// Close the egress publication and forget the session.
     Disconnect,
+    /// A message during a transfer of leadership. It does not wait for records.
+    Notice(ClientNotice),
+}
+
+/// A message that the agent has to send to a client during a transfer of leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientNotice {
+    /// A notice that only clients of Coracle read.
+    Transfer(TransferNotice),
+    /// A `NewLeaderEvent` of this term that names this member as the leader, but with an endpoint
+    /// that accepts no ingress.
+    Divert(LeadershipTermId),
+    /// A `NewLeaderEvent` of this term that names this member as the leader, with its real ingress
+    /// endpoint. It ends a diversion.
+    Recall(LeadershipTermId),
 }
 
 impl ClientAction {
@@ -335,6 +362,11 @@ pub enum ServiceAction {
         /// Whether services acknowledge the termination.
         ack_required: bool,
     },
+    /// On a follower that takes a snapshot alone: read the log up to this position, close it, and
+    /// take the snapshot. Every service acknowledges the position.
+    TakeSnapshot(Position),
+    /// Abort the snapshot of `TakeSnapshot`, unless it is complete.
+    CancelSnapshot(Position),
 }
 
 /// Maximum length of the queue for members. At this length, new messages are dropped. Records to
@@ -406,9 +438,10 @@ impl ActionQueues {
     }
 
     /// How many of the next records need no sync of their own.
+    #[inline]
     pub(crate) fn batched_records(&self) -> u64 {
-        let is_batched = self.batched.contains(&self.persist_done);
-        if is_batched { self.batched.end - self.persist_done } else { 0 }
+        let is_batched = self.batched.start <= self.persist_done;
+        if is_batched { self.batched.end.saturating_sub(self.persist_done) } else { 0 }
     }
 
     /// Whether a message that waits to be sent needs an [`Introduction`](crate::Introduction). The
@@ -417,12 +450,13 @@ impl ActionQueues {
     pub(crate) fn needs_introduction(&self) -> bool {
         let is_introducing = |action: &PeerAction| match action {
             PeerAction::Send { message, .. } => message.is_introducing(),
-            PeerAction::Persist(_) => false,
+            _ => false,
         };
         self.peers.iter().any(is_introducing)
     }
 
     /// Whether every requested record is durable.
+    #[inline]
     pub(crate) fn is_persisted(&self) -> bool {
         self.persist_done == self.persist_queued
     }
@@ -524,7 +558,7 @@ mod tests {
             queues.send(MemberId(1), heartbeat.clone());
             let count = queues.drain_peers(|action| match action {
                 PeerAction::Persist(_) => Outcome::BackPressured,
-                PeerAction::Send { .. } => Outcome::Done,
+                _ => Outcome::Done,
             });
             assert_eq!(count, sent);
         }

@@ -85,13 +85,6 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    /// The earlier name of [`Self::aeron_defaults`].
-    #[deprecated(note = "renamed to aeron_defaults")]
-    #[must_use]
-    pub const fn genuine() -> Self {
-        Self::aeron_defaults()
-    }
-
     /// Aeron's defaults.
     #[must_use]
     pub const fn aeron_defaults() -> Self {
@@ -134,7 +127,6 @@ impl Timeouts {
 /// memberships, see docs/internals/safety.md.
 ///
 /// Only for tests: without the cargo feature `rule-switches`, all rules hold whatever the values.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools)] // One switch for each rule.
 pub struct Rules {
@@ -285,7 +277,6 @@ pub struct Config {
     /// once it is behind by at most a quarter of this length or 32 MiB, whichever is less.
     pub log_term_length: i32,
     /// For tests only.
-    #[doc(hidden)]
     pub rules: Rules,
 }
 

@@ -5,12 +5,22 @@
 //! in Aeron's schema: see docs/internals/cluster-protocol.md. Timestamps and deadlines are in units
 //! of the cluster's time, which is [`Config::time_unit`](crate::Config::time_unit).
 
+use wire::cluster::clock::ClockReport;
+use wire::cluster::fingerprint::{Failed, StateVote};
+use wire::cluster::identity::LogIdentity;
+use wire::cluster::progress::ProgressReport;
+use wire::cluster::query::MemberRead;
+use wire::cluster::transfer::{MemberTransfer, TransferAck};
 use wire::position::Position;
 
+use crate::fingerprints::FormatOptions;
 use crate::interface::id::{
     ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId,
 };
 use crate::interface::message::PeerMessage;
+use crate::membership::Introduction;
+use crate::progress::Observation;
+use crate::repair::Hole;
 
 /// One event that the agent reports to the core.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +64,106 @@ pub enum Input<'a> {
     Archive(ArchiveInput),
     /// An operator changed the control toggle.
     Control(Control),
+    /// Precedes each message that [may have an introduction](crate::PeerMessage::is_introducing).
+    /// If the message has none, pass in [`Introduction::SILENT`].
+    Introduction(MemberId, &'a Introduction),
+    /// A member whose messages were passed in has turned out to have another history.
+    MemberExcluded(MemberId),
+    /// The identity of the log is established. The leader announces it to new sessions.
+    LogIdentity(LogIdentity),
+    /// The id of the log's recording. Precedes the inputs that report positions of that recording.
+    RecordingId(RecordingId),
+    /// The rest of a message was read up to here, but not its beginning. This member had appended
+    /// the message as the leader, and lost its leadership when only a part of it was committed.
+    RestOfMessage(Position),
+    /// Replaces [`Config::ingress_endpoints`](crate::Config), after a machine was replaced.
+    IngressEndpoints(&'a str),
+    /// Precedes a client's request for a session.
+    SessionTerms {
+        /// Maximum length of a message, in bytes.
+        longest_message: usize,
+        /// Why the streams of another session do not fit.
+        lack_of_room: Option<&'a str>,
+        /// Whether the services of all members know the message that names a client's session.
+        allows_attachments: bool,
+        /// Whether they all accept batches of numbered messages.
+        allows_batches: bool,
+    },
+    /// Why new sessions are refused from now on; `None` accepts them again.
+    SessionRefusal(Option<&'a str>),
+    /// The log has refused a message of this session, for this reason. The session stays open.
+    MessageRefused(ClusterSessionId, &'a str),
+    /// Whether a transfer [diverts](crate::ClientNotice::Divert) clients that ignore its notices.
+    DivertsClients(bool),
+    /// An operator asks the leader to hand over: to this member, or to any that has caught up.
+    /// [`Event::Transferred`](crate::Event) has the result.
+    TransferRequest(Option<MemberId>),
+    /// This member is to end in order: see [`TransferStatus`](crate::TransferStatus).
+    CloseRequest,
+    /// A message of another member about a transfer.
+    Transfer(MemberTransfer),
+    /// A client acknowledges a notice. Follows the earlier messages of that client.
+    TransferAck(TransferAck),
+    /// All services of this member have applied the log up to here.
+    ServicePosition(Position),
+    /// The leader's log ends here, with padding. An entry that does not fit into a term buffer
+    /// leaves that behind, although it is not appended.
+    Padded(Position),
+    /// The leader's archive has written its log up to here, and will sync that before the recording
+    /// stops. A quorum of followers can commit this part before that sync.
+    Written(Position),
+    /// How far services and driver are. A stalled leader may begin an election upon this.
+    Observation(&'a Observation),
+    /// The report of another member about its progress.
+    Progress(ProgressReport),
+    /// A message of another member about read positions.
+    Read(MemberRead),
+    /// No query waits for a read position any more.
+    QueriesEnded,
+    /// What a service of this member or of another one says about its state.
+    StateVote(StateVote),
+    /// Handlers that have panicked in a service of this member.
+    Failed(Failed),
+    /// An operator accepts the state of a quorum in which no build can vouch for the last answers.
+    WitnessWaived,
+    /// The options of this member that concern formats. Precedes the first vote.
+    FormatOptions(FormatOptions),
+    /// A backup or standby that lacks the newest format has asked this member.
+    OlderCopy,
+    /// The wall clock of another member.
+    Clock(ClockReport),
+    /// The members that the log wants. An election makes them the voters.
+    WantedMembers {
+        /// Their ids.
+        members: &'a [MemberId],
+        /// Whether a leader has found them
+        /// [in force](crate::Status::are_wanted_members_in_force).
+        is_in_force: bool,
+    },
+    /// For the model check: this member proposes the wanted members in its next election, as the
+    /// successor of a leader does. A leader steps down for that.
+    ProposeWantedMembers,
+    /// Replaces the known holes of the log's recording, whenever they change. Holes that exist at
+    /// the start precede the first tick.
+    Holes(&'a [Hole]),
+    /// The recording ends here, after a hole that reached its end was repaired. Precedes `Holes`.
+    RepairedEnd(Position),
+    /// The [awaited leader](crate::RepairStatus) answers no requests for pieces. The member records
+    /// a loss and truncates its log at the needed hole, to copy the rest from that leader (R6).
+    GiveUpHole,
+    /// The leader asks this follower for a snapshot: see
+    /// [`SnapshotStatus`](crate::SnapshotStatus).
+    FollowerSnapshotRequest(MemberId),
+    /// How far a service has come with its part of a snapshot.
+    SnapshotProgress {
+        /// Position of the snapshot.
+        position: Position,
+        /// `None` before the service acknowledges a part that it goes on writing.
+        is_recorded: Option<bool>,
+    },
+    /// Whether the services have loaded or written a snapshot for so long that an election should
+    /// not wait for them.
+    SnapshotOverdue(bool),
 }
 
 /// Ingress messages that are not session messages.
@@ -314,5 +424,16 @@ impl Input<'_> {
             }
             _ => PositionUpdate::None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The agent moves an input for each message of a client.
+    #[test]
+    fn no_input_is_larger_than_a_message_of_a_peer() {
+        assert_eq!(size_of::<Input<'_>>(), size_of::<PeerMessage>());
     }
 }

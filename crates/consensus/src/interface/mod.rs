@@ -2,10 +2,8 @@
 
 pub(crate) mod action;
 pub(crate) mod close_reason;
-mod compat;
 pub(crate) mod config;
-pub(crate) mod due;
-pub(crate) mod extension;
+pub(crate) mod event;
 pub(crate) mod id;
 pub(crate) mod input;
 pub(crate) mod message;

@@ -13,8 +13,6 @@ pub(crate) mod watch;
 use wire::cluster::clock::log_span;
 use wire::time::{Nanos, Now};
 
-use crate::Consensus;
-use crate::Status;
 use crate::interface::config::TimeUnit;
 
 /// A step of the wall clock, or its lag behind the log, is reported only if it is at least this
@@ -107,21 +105,6 @@ impl LogClock {
 /// How far the wall clock is ahead of the monotonic one, in nanoseconds.
 const fn wall_offset(now: Now) -> i64 {
     now.epoch.0.saturating_sub(now.mono.0)
-}
-
-impl Consensus {
-    /// Takes the newest problem of this host's wall clock: each one is returned only once.
-    pub fn take_clock_notice(&mut self) -> Option<ClockNotice> {
-        self.ctx.log.clock.take_notice()
-    }
-}
-
-impl Status<'_> {
-    /// The timestamp of an event that is appended to the log at `now`.
-    #[must_use]
-    pub fn log_time(self, now: Now) -> i64 {
-        self.0.ctx.log_time_at(now)
-    }
 }
 
 #[cfg(test)]

@@ -9,11 +9,8 @@ pub(crate) mod own_log;
 pub(crate) mod publish;
 pub(crate) mod term;
 
-use alloc::string::String;
-
 use wire::position::Position;
 
-use crate::Status;
 use crate::context::{Context, Halt};
 use crate::election::Election;
 use crate::election::leadership::Role;
@@ -69,52 +66,11 @@ impl Consensus {
         self.ctx.state.sessions.touch(session, now.mono);
     }
 
-    /// Sends the client of an open session the reason why its message was refused. The session
-    /// stays open. If many events already wait for the client, the reason is not sent.
-    #[doc(hidden)]
-    pub fn refuse_message(&mut self, session: ClusterSessionId, reason: &str) {
-        let info = self.ctx.leadership.cluster_info(&self.ctx.config);
-        self.ctx.state.sessions.refuse(session, info, reason);
-    }
-
-    /// Sets the maximum message length in bytes. Clients learn it when their session opens.
-    #[doc(hidden)]
-    pub fn set_longest_message(&mut self, longest: usize) {
-        self.ctx.state.sessions.longest_message = Some(longest);
-    }
-
-    /// Called before a request for a session. `lack_of_room` gets the number of sessions, and
-    /// returns why another one does not fit. `allows_attachments`: the services of all members know
-    /// the messages with which a client names its session.
-    #[doc(hidden)]
-    pub fn set_admission(
-        &mut self,
-        lack_of_room: impl FnOnce(usize) -> Option<String>,
-        allows_attachments: bool,
-    ) {
-        let sessions = &mut self.ctx.state.sessions;
-        sessions.lack_of_room = lack_of_room(sessions.count());
-        sessions.allows_attachments = allows_attachments;
-    }
-
-    /// Sets whether new sessions are told that they may send batches of numbered messages.
-    #[doc(hidden)]
-    pub const fn allow_batches(&mut self, allows_batches: bool) {
-        self.ctx.state.sessions.allows_batches = allows_batches;
-    }
-
-    /// Refuses new sessions with this reason; `None` accepts them again. Open sessions stay open.
-    #[doc(hidden)]
-    pub fn refuse_sessions(&mut self, reason: Option<String>) {
-        self.ctx.state.sessions.refusal = reason;
-    }
-
     /// Reports that the rest of a message was read, but not its beginning. The message ends at
     /// `position`. This happens if this member appended the message as the leader, and lost its
     /// leadership when only a part of the message was committed. A leader does not read what it
     /// appends, so this member reads the log only from the end of the committed part on.
-    #[doc(hidden)]
-    pub fn read_rest(&mut self, position: Position, now: Now) {
+    pub(crate) fn read_rest(&mut self, position: Position, now: Now) {
         if self.may_read(position) {
             self.ctx.state.services.on_remaining_fragments(position);
             self.ctx.state.sessions.on_remaining_fragments(position, now.mono);
@@ -145,27 +101,19 @@ impl Consensus {
         }
     }
 
+    #[inline]
     pub(crate) fn on_written(&mut self, position: Position) {
         if self.leads() {
             self.ctx.log.written = position;
         }
     }
 
-    fn may_read(&self, position: Position) -> bool {
-        self.ctx.log.position < position && position <= self.log_limit()
-    }
-}
-
-impl Status<'_> {
-    /// How far the agent may read the log now. Never below the position up to which the log is
-    /// already read.
-    #[must_use]
-    pub fn log_limit(self) -> Position {
-        let ctx = &self.0.ctx;
+    pub(crate) fn log_limit(&self) -> Position {
+        let ctx = &self.ctx;
         if !ctx.control.is_running() || ctx.control.follower_snapshot.blocks_reading() {
             return ctx.log.position;
         }
-        let limit = match &self.0.election {
+        let limit = match &self.election {
             Election::Leader(leader) => leader.read_limit(),
             Election::Follower(follower) => follower.read_limit(ctx),
             _ => None,
@@ -173,17 +121,8 @@ impl Status<'_> {
         limit.unwrap_or(ctx.log.position).max(ctx.log.position)
     }
 
-    /// How many of the next records to persist may count as done once they are written. They are
-    /// records of terms, and the sync of the record after them makes them durable.
-    #[must_use]
-    pub fn batched_records(self) -> u64 {
-        self.0.ctx.out.batched_records()
-    }
-
-    /// Where the current replay of this member's recording ends; `None` if there is no replay.
-    #[must_use]
-    pub fn log_end(self) -> Option<Position> {
-        self.0.election.replay_end()
+    fn may_read(&self, position: Position) -> bool {
+        self.ctx.log.position < position && position <= self.log_limit()
     }
 }
 

@@ -11,7 +11,6 @@ use wire::cluster::progress::{IN_SERVICE, ProgressReport};
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::Status;
 use crate::context::Context;
 use crate::context::waits::Wait;
 use crate::election::{Election, restart};
@@ -42,7 +41,7 @@ pub(crate) struct Reminders {
     stored: BTreeMap<MemberId, Stored>,
     started_at: Nanos,
     /// The first member that has shown that this one lacks entries.
-    witness: Option<MemberId>,
+    pub(crate) witness: Option<MemberId>,
 }
 
 impl Reminders {
@@ -173,13 +172,5 @@ pub(crate) fn on_reminder(
         Election::Starting | Election::Init => election,
         Election::Follower(_) if ctx.leadership.term >= candidate => election,
         _ => restart(ctx),
-    }
-}
-
-impl Status<'_> {
-    /// The member that has shown that this one has started without entries which it had synced.
-    #[must_use]
-    pub const fn witness_of_loss(self) -> Option<MemberId> {
-        self.0.ctx.reminders.witness
     }
 }

@@ -61,6 +61,7 @@ impl Log {
     }
 
     /// The commit position: services may read up to it (counter type 203).
+    #[inline]
     pub(crate) fn committed(&self) -> Position {
         self.committed
     }

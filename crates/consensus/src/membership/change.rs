@@ -41,7 +41,6 @@ pub(crate) struct Wanted {
 
 /// What an operator asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MemberChange {
     /// Adds a member.
     Add(MemberId),
@@ -51,7 +50,6 @@ pub enum MemberChange {
 
 /// Why the members are not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ChangeError {
     /// This member is not the leader, or has lost its leadership meanwhile.
     NotLeader,
@@ -328,10 +326,7 @@ impl Consensus {
         }
     }
 
-    /// For the model check: lets this member propose the wanted members in its next election, as
-    /// the successor of a leader does. A leader steps down for that.
-    #[doc(hidden)]
-    pub fn propose_wanted_members(&mut self, now: Now) {
+    pub(crate) fn propose_wanted_members(&mut self, now: Now) {
         self.ctx.now = now;
         self.ctx.expect_successor(self.ctx.id(), self.ctx.leadership.term, true);
         if matches!(self.election, Election::Leader(_)) {
@@ -341,7 +336,6 @@ impl Consensus {
 
     /// As the leader: calls `append` for the entry with a new list, unless the log takes no such
     /// entry now. Returns the end of the entry.
-    #[doc(hidden)]
     pub fn append_member_list(
         &mut self,
         now: Now,
@@ -363,13 +357,7 @@ impl Consensus {
     }
 }
 
-impl<'a> Status<'a> {
-    /// The members that count for the quorums of this member.
-    #[must_use]
-    pub fn voters(self) -> &'a [MemberId] {
-        &self.0.ctx.config.members
-    }
-
+impl Status<'_> {
     /// As the leader: the members that the log should want after `change`, in the order of their
     /// ids. `None` if it wants them already.
     ///
@@ -377,8 +365,8 @@ impl<'a> Status<'a> {
     ///
     /// If the change has to wait, or cannot be made.
     pub fn plan_change(self, change: MemberChange) -> Result<Option<Vec<MemberId>>, ChangeError> {
-        let (ctx, election) = (&self.0.ctx, &self.0.election);
-        let led = ctx.electorate.membership.as_ref().filter(|_| self.0.leads());
+        let (ctx, election) = (&self.core.ctx, &self.core.election);
+        let led = ctx.electorate.membership.as_ref().filter(|_| self.core.leads());
         let led = led.ok_or(ChangeError::NotLeader)?;
         let voters = ids_of(led);
         let before = ctx.wanted.as_ref().map_or(&voters, |wanted| &wanted.members);
@@ -415,7 +403,7 @@ impl<'a> Status<'a> {
     /// time to settle that. No election then needs a member that was removed.
     #[must_use]
     pub fn are_wanted_members_in_force(self) -> bool {
-        let (ctx, election) = (&self.0.ctx, &self.0.election);
+        let (ctx, election) = (&self.core.ctx, &self.core.election);
         let Election::Leader(leader) = election else { return false };
         let Some(settled_at) = leader.settled_at else { return false };
         let interval = ctx.wait(Wait::HeartbeatInterval);

@@ -19,14 +19,11 @@ use alloc::vec::Vec;
 use wire::cluster::identity::{ForkCause, LogIdentity};
 use wire::position::Position;
 
-use crate::Consensus;
-use crate::Status;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::membership::{Incarnation, KnownMemberships};
 
 /// What a directory has stored about the identity of its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IdentityState {
     /// The directory is empty, or its log has no identity yet.
     #[default]
@@ -62,7 +59,6 @@ impl IdentityState {
 
 /// What one member reports about the history to which it belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LogClaim {
     /// The durable state of its directory.
     pub state: IdentityState,
@@ -121,32 +117,6 @@ impl LogClaim {
     }
 }
 
-impl Consensus {
-    /// Forgets the log, the vote and the memberships that a member has reported. Call this when a
-    /// member whose messages were passed in turns out to have another history.
-    #[doc(hidden)]
-    pub fn forget_member(&mut self, id: MemberId) {
-        if let Some(member) = self.ctx.members.get_mut(id) {
-            (member.reported_log, member.vote, member.introduction) = (None, None, None);
-            member.replacement = None;
-        }
-    }
-
-    /// Sets the identity that the leader announces to each client whose session it opens.
-    #[doc(hidden)]
-    pub fn set_log_identity(&mut self, identity: LogIdentity) {
-        self.ctx.state.sessions.log_identity = Some(identity);
-    }
-}
-
-impl<'a> Status<'a> {
-    /// The incarnation of this member's directory, and the memberships that it knows.
-    #[must_use]
-    pub const fn memberships(self) -> (Incarnation, &'a KnownMemberships) {
-        (self.0.ctx.electorate.incarnation, &self.0.ctx.electorate.known)
-    }
-}
-
 /// The members of `peers` whose messages the member with the claim `own` must drop.
 ///
 /// A member without an established identity, such as one with an empty directory, may fit members
@@ -173,7 +143,6 @@ pub fn excluded_members(own: &LogClaim, peers: &[(MemberId, &LogClaim)]) -> Vec<
 
 /// The part that a member has in its cluster, for [`next_identity`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum IdentityRole {
     /// The member follows this leader, or has begun to.
     Follower(MemberId),
@@ -261,7 +230,6 @@ fn lead(
 
 /// What a member has answered to the query of a backup or a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SourceIdentity {
     /// The member runs Aeron or an earlier version.
     #[default]

@@ -370,6 +370,14 @@ impl Members {
         self.members.iter().all(|member| holds(member) || !is_awaited(member.id))
             && self.members.iter().filter(|member| holds(member)).count() >= quorum
     }
+
+    /// Forgets the log, the vote and the memberships of a member that has another history.
+    pub(crate) fn forget_reports_of(&mut self, id: MemberId) {
+        if let Some(member) = self.get_mut(id) {
+            (member.reported_log, member.vote, member.introduction) = (None, None, None);
+            member.replacement = None;
+        }
+    }
 }
 
 #[cfg(test)]

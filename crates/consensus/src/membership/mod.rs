@@ -60,10 +60,6 @@ impl Incarnation {
     /// The directory of a member that does not report its incarnation (it sends no `Introduction`),
     /// such as a member that runs Aeron. It may be any directory that the member has had.
     pub const UNREPORTED: Self = Self(-1);
-    /// The earlier name of [`Self::UNREPORTED`].
-    #[deprecated(note = "renamed to UNREPORTED")]
-    pub const UNTOLD: Self = Self::UNREPORTED;
-
     /// Whether both may be the same directory.
     pub(crate) fn may_be(self, other: Self) -> bool {
         let is_unreported = self == Self::UNREPORTED || other == Self::UNREPORTED;
@@ -101,10 +97,6 @@ pub struct Membership {
     /// The members, sorted by id.
     pub seats: Vec<Seat>,
 }
-
-/// The earlier name of [`KnownMemberships`].
-#[deprecated(note = "renamed to KnownMemberships")]
-pub type Known = KnownMemberships;
 
 /// The memberships that may be in force, as far as one member knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

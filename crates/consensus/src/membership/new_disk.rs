@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 
 /// What a starting member finds in its directory, before it has created any file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DirectoryFacts {
     /// Whether `recording.log` has a term; `None` if the file is missing.
     pub has_terms: Option<bool>,
@@ -21,7 +20,6 @@ pub struct DirectoryFacts {
 
 /// Why a directory gets a new incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NewDiskCause {
     /// The directory has neither terms nor votes, and had no incarnation.
     Empty,
@@ -36,7 +34,6 @@ pub enum NewDiskCause {
 
 /// One change of a directory at the start. Each must be durable before the next one begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DirectoryAction {
     /// Store that the directory is a [copy](crate::IdentityState::Copy).
     MarkAsCopy,

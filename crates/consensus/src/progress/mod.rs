@@ -216,17 +216,17 @@ impl Status<'_> {
     /// What this member knows of its own progress, and of that of the cluster.
     #[must_use]
     pub fn health(self) -> Health {
-        let (ctx, progress) = (&self.0.ctx, &self.0.ctx.progress);
+        let (ctx, progress) = (&self.core.ctx, &self.core.ctx.progress);
         let (stall, stall_duration) = progress.stall;
         let leader = ctx.leadership.leader.filter(|&leader| leader != ctx.id());
         let report = leader.and_then(|leader| ctx.report_of(leader));
         let sound_members = match leader {
             Some(_) => report.and_then(|report| usize::try_from(report.sound_count).ok()),
-            None => Some(ctx.sound_count(&self.0.election)),
+            None => Some(ctx.sound_count(&self.core.election)),
         };
         let own_commit_wait = progress.measures.commit.duration;
         Health {
-            condition: ctx.own_condition(&self.0.election),
+            condition: ctx.own_condition(&self.core.election),
             stall,
             stall_duration,
             stall_timeout: ctx.wait(Wait::Stall),

@@ -117,7 +117,7 @@ impl Status<'_> {
     /// What this member knows of the progress of each other member, also of one that joins or
     /// leaves.
     pub fn peers_progress(self) -> impl Iterator<Item = PeerProgress> {
-        let ctx = &self.0.ctx;
+        let ctx = &self.core.ctx;
         ctx.members.with_guests().filter(|member| member.id != ctx.id()).map(|member| {
             let report = ctx.report_of(member.id);
             let leader = report.map(|report| MemberId(report.leader_member_id));

@@ -51,6 +51,7 @@ impl Confirmations {
         }
     }
 
+    #[inline]
     pub(super) const fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }

@@ -32,19 +32,19 @@ use wire::cluster::query::{
 use wire::position::Position;
 use wire::time::{Nanos, Now};
 
+use crate::Consensus;
 use crate::context::Context;
 use crate::election::Election;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::membership::{Membership, Seat};
-use crate::{Consensus, Status};
 use confirmation::Confirmations;
 
 /// A request or a probe without a response is repeated after this time.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
 
-/// What [`ReadIndex`] needs to know of a member: see [`Consensus::read_context`].
+/// What [`ReadIndex`] needs to know of a member. It is valid only for one call.
 #[derive(Clone, Copy, Debug)]
-pub struct ReadContext<'a> {
+pub(crate) struct ReadContext<'a> {
     own: Seat,
     term: LeadershipTermId,
     role: ReadRole<'a>,
@@ -67,28 +67,15 @@ enum ReadRole<'a> {
 }
 
 impl Consensus {
-    /// Called when a message about reads has arrived. A follower can answer its queries only once
-    /// it knows the commit position, so a leader sends the next one early.
-    #[doc(hidden)]
-    pub const fn announce_commit_soon(&mut self) {
-        self.ctx.leadership.is_commit_awaited = true;
-    }
-
-    /// The present role of this member, for [`ReadIndex`]. Do not reuse the result: get a new
-    /// context for each call that takes one.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn read_context(&self) -> ReadContext<'_> {
-        ReadContext::new(&self.ctx, &self.election)
-    }
-
-    /// Called when a query has arrived. [`Status::read_position`] takes the ticket.
+    /// Called when a query has arrived. [`crate::Status::read_position`] takes the ticket.
     pub const fn admit_query(&mut self) -> ReadTicket {
         self.reads.take_ticket()
     }
 
     pub(crate) fn on_read_message(&mut self, message: &MemberRead, now: Nanos) {
-        self.announce_commit_soon();
+        // A follower can answer its queries only once it knows the commit position, so a leader
+        // sends the next one early.
+        self.ctx.leadership.is_commit_awaited = true;
         let Self { ctx, election, reads, reply, .. } = self;
         // Only the leader's probes have a reply, and the newest round confirms the earlier ones.
         let keep = |to, message: &MemberRead| *reply = Some((to, *message));
@@ -106,21 +93,6 @@ impl Consensus {
             send(to, &message);
         }
         self.reads.advance(&ReadContext::new(&self.ctx, &self.election), now.mono, send)
-    }
-}
-
-impl Status<'_> {
-    /// Up to where a service must execute the log before it answers the query with this ticket;
-    /// `None` until the leader has responded.
-    #[must_use]
-    pub fn read_position(self, ticket: ReadTicket) -> Option<Position> {
-        self.0.reads.position(ticket)
-    }
-
-    /// Whether [`Consensus::drain_read_messages`] has work.
-    #[must_use]
-    pub const fn has_reads(self) -> bool {
-        !self.0.reads.is_idle() || self.0.reply.is_some()
     }
 }
 
@@ -155,7 +127,7 @@ pub struct ReadTicket(i64);
 /// Obtains read positions for this member's queries. If this member leads, it also grants read
 /// positions to all members.
 #[derive(Clone, Debug)]
-pub struct ReadIndex {
+pub(crate) struct ReadIndex {
     run_id: i64,
     /// Id of the last request that was sent. Requests are numbered from 1.
     last_request: i64,
@@ -172,8 +144,7 @@ pub struct ReadIndex {
 impl ReadIndex {
     /// `run_id` must be random, and new for each start of the member. Otherwise a late response to
     /// a request from before the start could be taken for the response to a new one.
-    #[must_use]
-    pub const fn new(run_id: i64) -> Self {
+    pub(crate) const fn new(run_id: i64) -> Self {
         Self {
             run_id,
             last_request: 0,
@@ -186,31 +157,30 @@ impl ReadIndex {
 
     /// Called when a query has arrived. Only a request that is sent after this call can provide the
     /// position for the ticket.
-    pub const fn take_ticket(&mut self) -> ReadTicket {
+    pub(crate) const fn take_ticket(&mut self) -> ReadTicket {
         self.last_ticket = self.last_request + 1;
         ReadTicket(self.last_ticket)
     }
 
     /// The read position for a ticket; `None` until the leader has responded.
-    #[must_use]
-    pub fn position(&self, ticket: ReadTicket) -> Option<Position> {
+    pub(crate) fn position(&self, ticket: ReadTicket) -> Option<Position> {
         let (request, position) = self.granted;
         (ticket.0 <= request).then_some(position)
     }
 
     /// Stops requesting positions for the present tickets, because no query waits any more.
-    pub const fn cancel_tickets(&mut self) {
+    pub(crate) const fn cancel_tickets(&mut self) {
         self.last_ticket = 0;
     }
 
     /// Whether [`ReadIndex::advance`] has nothing to do.
-    #[must_use]
-    pub const fn is_idle(&self) -> bool {
+    #[inline]
+    pub(crate) const fn is_idle(&self) -> bool {
         self.last_ticket <= self.granted.0 && self.confirmations.is_empty()
     }
 
     /// Handles a message of another member. `send` may lose, repeat, delay and reorder messages.
-    pub fn on_message(
+    pub(crate) fn on_message(
         &mut self,
         context: &ReadContext<'_>,
         message: &MemberRead,
@@ -243,7 +213,7 @@ impl ReadIndex {
 
     /// Sends the requests, probes and responses that are due. Returns the time at which the next
     /// call is due. Also call this method after taking a ticket or handling a message.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         context: &ReadContext<'_>,
         now: Nanos,

@@ -9,7 +9,6 @@ use wire::position::Position;
 use crate::context::Context;
 use crate::interface::id::RecordingId;
 use crate::state::control::{ModuleState, PendingSnapshot};
-use crate::{Consensus, Status};
 
 /// How far the service has come with the recording that it has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,28 +55,13 @@ impl Context {
             self.on_snapshot_taken(module);
         }
     }
-}
 
-impl Consensus {
-    /// A service says that its part of the snapshot at `position` is still being written (`None`),
-    /// before it acknowledges the snapshot. Later it says whether that part is recorded.
-    #[doc(hidden)]
-    pub fn on_snapshot_progress(&mut self, position: Position, is_recorded: Option<bool>) {
+    pub(crate) fn on_snapshot_progress(&mut self, position: Position, is_recorded: Option<bool>) {
         let part = match is_recorded {
             None => ServicePart::Unfinished(None),
             Some(true) => ServicePart::Recorded,
             Some(false) => ServicePart::Failed,
         };
-        self.ctx.on_service_part(position, part);
-    }
-}
-
-impl Status<'_> {
-    /// Whether a snapshot is under way, also while the module is active.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_taking_snapshot(self) -> bool {
-        let control = &self.0.ctx.control;
-        control.state == ModuleState::Snapshot || control.snapshot.is_some()
+        self.on_service_part(position, part);
     }
 }

@@ -25,7 +25,6 @@ use wire::cluster::retention::{ACCEPTS_SNAPSHOT_COMMANDS, follower_snapshot_flag
 use wire::position::Position;
 
 use crate::Consensus;
-use crate::Status;
 use crate::context::Context;
 use crate::election::{Election, ElectionState};
 use crate::interface::action::{ArchiveAction, Outcome, ServiceAction};
@@ -33,17 +32,6 @@ use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::input::{ArchiveInput, Input};
 use crate::state::control::ModuleState;
 use crate::state::service::Barrier;
-
-/// A command for all services of a follower. Each service answers `Take` with one
-/// [`ServiceInput::Ack`](crate::ServiceInput::Ack).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum SnapshotCommand {
-    /// Read the log up to this position, close it, and take a snapshot.
-    Take(Position),
-    /// Abort the snapshot at this position, unless it is complete.
-    Cancel(Position),
-}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
@@ -78,17 +66,18 @@ pub(crate) struct FollowerSnapshot {
     /// Whether all services accepted snapshot commands when they last joined a log.
     services_accept: bool,
     stage: Stage,
-    commands: VecDeque<SnapshotCommand>,
+    commands: VecDeque<ServiceAction>,
     /// Number of snapshots that this member has recorded alone since its start.
-    count: u64,
+    pub(crate) count: u64,
     /// Whether an election has cancelled a snapshot that has not ended yet.
     is_abandoned: bool,
-    /// See [`Consensus::set_snapshot_overdue`].
-    is_overdue: bool,
+    /// See [`Input::SnapshotOverdue`].
+    pub(crate) is_overdue: bool,
 }
 
 impl FollowerSnapshot {
     /// Whether the module has to wait before it reads more of the log.
+    #[inline]
     pub(crate) const fn blocks_reading(&self) -> bool {
         !matches!(self.stage, Stage::Live | Stage::Replaying)
     }
@@ -96,6 +85,22 @@ impl FollowerSnapshot {
     /// Whether this member has begun a snapshot alone since the last election.
     pub(crate) const fn has_begun(&self) -> bool {
         !matches!(self.stage, Stage::Live)
+    }
+
+    #[inline]
+    pub(crate) const fn skips_live_log(&self) -> bool {
+        !matches!(self.stage, Stage::Live | Stage::RecordingOnly { is_joined: false })
+    }
+
+    /// Passes the queued commands to `perform` in order, until one is back pressured.
+    pub(crate) fn drain_commands(
+        &mut self,
+        mut perform: impl FnMut(&ServiceAction) -> Outcome,
+    ) -> usize {
+        let done = self.commands.iter().take_while(|it| perform(it) != Outcome::BackPressured);
+        let done = done.count();
+        self.commands.drain(..done);
+        done
     }
 
     /// Whether this member is writing a snapshot alone.
@@ -126,7 +131,7 @@ impl FollowerSnapshot {
     fn cancel(&mut self, position: Position) {
         if self.stage == (Stage::Writing { is_cancelled: false }) {
             self.stage = Stage::Writing { is_cancelled: true };
-            self.commands.push_back(SnapshotCommand::Cancel(position));
+            self.commands.push_back(ServiceAction::CancelSnapshot(position));
         }
     }
 
@@ -173,7 +178,8 @@ impl Context {
         }
     }
 
-    fn can_snapshot_alone(&self, election: &Election) -> bool {
+    #[inline]
+    pub(crate) fn can_snapshot_alone(&self, election: &Election) -> bool {
         let own = &self.control.follower_snapshot;
         matches!(election, Election::Follower(phase) if phase.state() == ElectionState::Closed)
             && self.control.state == ModuleState::Active
@@ -191,7 +197,10 @@ impl Context {
         {
             self.control.state = ModuleState::Snapshot;
             self.control.follower_snapshot.stage = Stage::Writing { is_cancelled: false };
-            self.control.follower_snapshot.commands.push_back(SnapshotCommand::Take(position));
+            self.control
+                .follower_snapshot
+                .commands
+                .push_back(ServiceAction::TakeSnapshot(position));
             self.begin_snapshot(position, term);
         }
         let from = self.log.position;
@@ -222,65 +231,11 @@ impl Context {
     }
 }
 
-/// The methods that the consensus module's agent calls for follower snapshots.
 impl Consensus {
-    /// Asks a follower for a snapshot. Returns false if this member is not the leader, if its
-    /// election is not complete, or if the follower's id is too high for the flags of a request.
-    pub fn request_follower_snapshot(&mut self, follower: MemberId) -> bool {
+    /// Has no effect unless this member leads, and the flags of a request can name the follower.
+    pub(crate) fn request_follower_snapshot(&mut self, follower: MemberId) {
         let flags = follower_snapshot_flags(follower.0).filter(|_| self.leads());
         let request = &mut self.ctx.control.follower_snapshot;
         (request.flags_to_append, request.appended) = (flags, None);
-        flags.is_some()
-    }
-
-    /// Sets whether the services have loaded or written a snapshot for so long that an election
-    /// should not wait for them.
-    #[doc(hidden)]
-    pub const fn set_snapshot_overdue(&mut self, is_overdue: bool) {
-        self.ctx.control.follower_snapshot.is_overdue = is_overdue;
-    }
-
-    /// Passes the queued commands to `perform` in order, until one is back pressured. Each command
-    /// is meant for all services. Returns the number of commands removed from the queue.
-    pub fn drain_snapshot_commands(
-        &mut self,
-        mut perform: impl FnMut(SnapshotCommand) -> Outcome,
-    ) -> usize {
-        let commands = &mut self.ctx.control.follower_snapshot.commands;
-        let done =
-            commands.iter().take_while(|&&next| perform(next) != Outcome::BackPressured).count();
-        commands.drain(..done);
-        done
-    }
-}
-
-impl Status<'_> {
-    /// The position of the snapshot that this leader has requested last from a follower; `None`
-    /// until the request is in the log.
-    #[must_use]
-    pub fn follower_snapshot_position(self) -> Option<Position> {
-        self.0.ctx.control.follower_snapshot.appended
-    }
-
-    /// Whether this member would take a snapshot alone if it read the leader's request now.
-    #[must_use]
-    pub fn can_snapshot_alone(self) -> bool {
-        self.0.ctx.can_snapshot_alone(&self.0.election)
-    }
-
-    /// Number of snapshots that this member has recorded alone since its start.
-    #[must_use]
-    pub const fn snapshots_taken_alone(self) -> u64 {
-        self.0.ctx.control.follower_snapshot.count
-    }
-
-    /// Whether this follower has begun a snapshot alone since the last election. If so, the agent
-    /// must skip everything in the image of the live log. It must answer
-    /// [`ArchiveAction::StartReplay`] without closing that image, and read the log from the replay.
-    /// Also true while the member only records the log.
-    #[must_use]
-    pub fn skips_live_log(self) -> bool {
-        let stage = self.0.ctx.control.follower_snapshot.stage;
-        !matches!(stage, Stage::Live | Stage::RecordingOnly { is_joined: false })
     }
 }

@@ -19,8 +19,6 @@ use alloc::vec::Vec;
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::Consensus;
-use crate::Status;
 use crate::context::Context;
 use crate::context::waits::Wait;
 use crate::election::leadership::Role;
@@ -82,7 +80,7 @@ pub struct SnapshotResult {
 pub(crate) struct SnapshotReports {
     own: Option<OwnSnapshot>,
     tally: Option<Tally>,
-    result: Option<SnapshotResult>,
+    pub(crate) result: Option<SnapshotResult>,
     is_result_reported: bool,
     /// Members that have reported any snapshot.
     reporting: Vec<MemberId>,
@@ -118,6 +116,12 @@ impl SnapshotReports {
     /// Whether this member's newest snapshot has neither failed nor become durable.
     pub(crate) fn is_own_under_way(&self) -> bool {
         self.own.as_ref().is_some_and(|own| own.state == SnapshotState::UnderWay)
+    }
+
+    /// Returns each result only once.
+    pub(crate) fn take_new_result(&mut self) -> Option<SnapshotResult> {
+        let is_new = !core::mem::replace(&mut self.is_result_reported, true);
+        self.result.as_ref().filter(|_| is_new).cloned()
     }
 
     /// Updates the state of this member's snapshot.
@@ -312,30 +316,6 @@ impl Context {
         let message =
             SnapshotPosition { leadership_term_id, log_position, follower_member_id, state };
         self.send(leader, PeerMessage::SnapshotPosition(message));
-    }
-}
-
-/// Results of snapshots, for the agent, which does the I/O.
-impl Consensus {
-    /// Like [`Status::snapshot_result`], but returns each result only once.
-    pub fn take_snapshot_result(&mut self) -> Option<&SnapshotResult> {
-        let reports = &mut self.ctx.control.reports;
-        let is_new = !core::mem::replace(&mut reports.is_result_reported, true);
-        reports.result.as_ref().filter(|_| is_new)
-    }
-
-    /// Returns a service's recording that belongs to no snapshot, because another part of the
-    /// snapshot failed. The agent deletes it. Each recording is returned once.
-    pub fn take_discarded_recording(&mut self) -> Option<RecordingId> {
-        self.ctx.control.reports.discarded.pop()
-    }
-}
-
-impl<'a> Status<'a> {
-    /// The newest result that this member has determined as the leader.
-    #[must_use]
-    pub fn snapshot_result(self) -> Option<&'a SnapshotResult> {
-        self.0.ctx.control.reports.result.as_ref()
     }
 }
 

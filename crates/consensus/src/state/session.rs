@@ -295,6 +295,7 @@ impl Sessions {
     }
 
     /// Number of sessions, open and pending.
+    #[inline]
     pub(crate) fn count(&self) -> usize {
         self.sessions.len()
     }

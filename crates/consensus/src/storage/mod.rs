@@ -23,7 +23,6 @@ pub use replication::{LeaderLog, Replication, ReplicationVerdict};
 
 /// A rule of these decisions. A test switches it off to show what fails without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StorageRule {
     /// The log has no gap after the newest snapshot.
     NoGap,

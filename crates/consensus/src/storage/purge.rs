@@ -50,7 +50,6 @@ impl Purge<'_> {
 impl PurgeLimits {
     /// What may go now, if the member has just read its snapshot at `intact` without a fault. The
     /// older snapshots and the log are the only way to its state if that snapshot is damaged.
-    #[doc(hidden)]
     #[must_use]
     pub fn before(self, intact: Position, rules: StorageRules) -> Self {
         let is_log_bound = rules.has(StorageRule::PurgeWithinOwnSnapshot);

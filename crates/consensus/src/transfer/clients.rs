@@ -15,7 +15,7 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use crate::Consensus;
-use crate::interface::action::Outcome;
+use crate::interface::action::{ClientAction, ClientNotice, Outcome};
 use crate::interface::id::{ClusterSessionId, LeadershipTermId};
 use crate::state::session::{Sessions, Stage};
 
@@ -25,27 +25,13 @@ use crate::state::session::{Sessions, Stage};
 /// message.
 const UNACKNOWLEDGED_WAIT: Nanos = Nanos::from_millis(10);
 
-/// A message that the agent has to send to a client during a transfer of leadership.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ClientNotice {
-    /// A notice that only clients of Coracle read.
-    Transfer(TransferNotice),
-    /// A `NewLeaderEvent` of this term that names this member as the leader, but with an endpoint
-    /// that accepts no ingress.
-    Divert(LeadershipTermId),
-    /// A `NewLeaderEvent` of this term that names this member as the leader, with its real ingress
-    /// endpoint. It ends a diversion.
-    Recall(LeadershipTermId),
-}
-
 /// The leader's notices to its clients, and their acknowledgements.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Clients {
+pub(crate) struct Clients {
     /// Id of the newest notice. Acknowledgements of older ones do not count.
     notice_id: i64,
     /// Whether clients that did not acknowledge the announcement are diverted.
-    is_diverting: bool,
+    pub(crate) is_diverting: bool,
     /// Whether the newest notice is a pause.
     is_pausing: bool,
     /// Whether the pause lasts for at least [`UNACKNOWLEDGED_WAIT`].
@@ -129,6 +115,15 @@ impl Clients {
         self.clients.clear();
     }
 
+    pub(crate) fn on_ack(&mut self, ack: &TransferAck, term: LeadershipTermId) {
+        if ack.leadership_term_id == term.0
+            && ack.notice_id == self.notice_id
+            && let Some(client) = self.clients.get_mut(&ClusterSessionId(ack.cluster_session_id))
+        {
+            client.is_awaited = false;
+        }
+    }
+
     /// Whether all awaited clients have acknowledged the newest notice.
     pub(super) fn have_acknowledged(&self) -> bool {
         !self.clients.values().any(|client| client.is_awaited)
@@ -145,30 +140,11 @@ impl Clients {
 }
 
 impl Consensus {
-    /// Sets whether a transfer of leadership diverts the clients that ignore its notices: see
-    /// [`ClientNotice::Divert`]. By default it does not.
-    #[doc(hidden)]
-    pub fn set_diverting_clients(&mut self, is_diverting: bool) {
-        self.transfers.clients.is_diverting = is_diverting;
-    }
-
-    /// Handles a client's acknowledgement of a notice. Pass in the client's earlier messages first.
-    #[doc(hidden)]
-    pub fn on_transfer_ack(&mut self, ack: &TransferAck) {
-        let clients = &mut self.transfers.clients;
-        if ack.leadership_term_id == self.ctx.leadership.term.0
-            && ack.notice_id == clients.notice_id
-            && let Some(client) = clients.clients.get_mut(&ClusterSessionId(ack.cluster_session_id))
-        {
-            client.is_awaited = false;
-        }
-    }
-
     /// Calls `perform` for the notices to clients that are due. Returns the number of those that
     /// were sent. The next call repeats a notice that was back pressured.
-    pub fn drain_transfer_notices(
+    pub(crate) fn drain_transfer_notices(
         &mut self,
-        mut perform: impl FnMut(ClusterSessionId, &ClientNotice) -> Outcome,
+        mut perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,
     ) -> usize {
         if self.transfers.clients.clients.is_empty() {
             return 0;
@@ -176,7 +152,7 @@ impl Consensus {
         if !self.leads() {
             self.transfers.clients.forget();
         }
-        let (term, is_transferring) = (self.ctx.leadership.term, self.is_transferring());
+        let (term, is_transferring) = (self.ctx.leadership.term, self.transfers.is_under_way());
         let Clients { notice_id, clients, .. } = &mut self.transfers.clients;
         let (sessions, mut count) = (&self.ctx.state.sessions, 0);
         clients.retain(|&id, client| {
@@ -184,7 +160,7 @@ impl Consensus {
                 return false;
             }
             let mut send = |notice| {
-                let is_sent = perform(id, &notice) == Outcome::Done;
+                let is_sent = perform(id, &ClientAction::Notice(notice)) == Outcome::Done;
                 count += usize::from(is_sent);
                 is_sent
             };

@@ -9,7 +9,6 @@ use wire::time::{Nanos, Now};
 use super::SEARCH_TIMEOUT;
 use super::survey::Survey;
 use crate::Consensus;
-use crate::Status;
 use crate::interface::id::LeadershipTermId;
 
 /// Minimum time for which a member keeps running after its hand-over. If its last answers to
@@ -24,16 +23,15 @@ pub(super) struct Closing {
     began: Nanos,
     /// The last term in which this member tried to hand over. It tries once in each term.
     attempted_in: Option<LeadershipTermId>,
-    is_done: bool,
+    pub(super) is_done: bool,
 }
 
 impl Consensus {
-    /// Longest time from [`Self::prepare_to_close`] until [`Self::may_close`] returns true.
+    /// Longest time from [`crate::Input::CloseRequest`] until this member may close.
     pub const CLOSING_TIMEOUT: Nanos = CLOSING_TIMEOUT;
 
     /// Begins to prepare an orderly shutdown of this member. Further calls have no effect.
-    #[doc(hidden)]
-    pub fn prepare_to_close(&mut self, now: Now) {
+    pub(crate) fn prepare_to_close(&mut self, now: Now) {
         let transfers = &mut self.transfers;
         if !transfers.is_active() {
             transfers.survey = Survey::new(now.mono);
@@ -48,11 +46,11 @@ impl Consensus {
         };
         let (now, term) = (self.ctx.mono(), self.ctx.leadership.term);
         let search_end = closing.began + SEARCH_TIMEOUT;
-        if self.leads() && !self.is_transferring() && closing.attempted_in != Some(term) {
+        if self.leads() && !self.transfers.is_under_way() && closing.attempted_in != Some(term) {
             closing.attempted_in = Some(term);
             self.begin_attempt(None, search_end);
         }
-        let is_waiting = self.is_transferring()
+        let is_waiting = self.transfers.is_under_way()
             || self.transfers.last_hand_over.is_some_and(|(_, at)| now < at + LINGER)
             || now < search_end && self.is_needed_for_quorum();
         closing.is_done = !is_waiting || closing.began + CLOSING_TIMEOUT <= now;
@@ -70,14 +68,5 @@ impl Consensus {
             && ctx.control.termination.is_none()
             && survey.may_others_form_quorum(ctx)
             && survey.caught_up_count(ctx) < ctx.config.quorum()
-    }
-}
-
-impl Status<'_> {
-    /// Whether the preparation is over: the cluster no longer needs this member, or further waiting
-    /// would not help.
-    #[must_use]
-    pub fn may_close(self) -> bool {
-        self.0.transfers.closing.is_some_and(|closing| closing.is_done || self.0.ctx.halt.is_some())
     }
 }

@@ -4,7 +4,6 @@ use core::fmt;
 
 /// Why a transfer of leadership failed. The numbers appear in a counter, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TransferError {
     /// This member is not the leader, or its election is not complete yet.
     NotLeader = 1,

@@ -22,15 +22,15 @@ use wire::cluster::transfer::{HandOver, MemberTransfer, Readiness};
 use wire::position::Position;
 use wire::time::{Nanos, Now};
 
-pub use clients::ClientNotice;
 pub use error::TransferError;
 
 use crate::Consensus;
-use crate::Status;
 use crate::context::Context;
 use crate::election::{self, Election, ElectionState};
 use crate::fingerprints::Intent;
+use crate::interface::action::{Outcome, PeerAction};
 use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::interface::status::TransferStatus;
 use crate::state::control::ModuleState;
 use clients::Clients;
 use closing::Closing;
@@ -64,17 +64,17 @@ pub(crate) struct Transfers {
     attempt: Option<Attempt>,
     closing: Option<Closing>,
     survey: Survey,
-    clients: Clients,
+    pub(crate) clients: Clients,
     /// The result of the last attempt, until the agent takes it.
-    result: Option<Result<MemberId, TransferError>>,
+    pub(crate) result: Option<Result<MemberId, TransferError>>,
     /// How often this member has handed over its leadership.
-    count: u64,
+    pub(crate) count: u64,
     /// The term in which this member handed over last, and when.
     last_hand_over: Option<(LeadershipTermId, Nanos)>,
     /// The successors that this member has named while closing. If it leads again, they have lost.
     tried: Vec<MemberId>,
     /// Up to where all services of this member have applied the log, as last reported.
-    service_position: Position,
+    pub(crate) service_position: Position,
     /// When another member last sent a readiness query.
     queried_at: Option<Nanos>,
     /// When the last attempt to change the members has failed.
@@ -112,6 +112,7 @@ enum Step {
 }
 
 impl Transfers {
+    #[inline]
     fn step(&self) -> Option<Step> {
         self.attempt.map(|attempt| attempt.step)
     }
@@ -123,10 +124,39 @@ impl Transfers {
     }
 
     /// Whether the leader has stopped appending session events, timer events and service messages.
+    #[inline]
     pub(crate) fn blocks_events(&self) -> bool {
         matches!(self.step(), Some(Step::Pause(_) | Step::Drain(_)))
     }
 
+    /// Whether this member has begun a transfer that has no result yet.
+    #[inline]
+    pub(crate) const fn is_under_way(&self) -> bool {
+        self.attempt.is_some()
+    }
+
+    #[inline(always)] // Each caller reads one field, in each duty cycle.
+    pub(crate) fn status(&self, ctx: &Context) -> TransferStatus {
+        let now = ctx.now.mono;
+        let is_recent = |at| at + survey::SILENCE_TIMEOUT > now;
+        let interval = if self.blocks_events() { SHORT_INTERVAL } else { INTERVAL };
+        TransferStatus {
+            is_under_way: self.is_under_way(),
+            due: if self.is_active() { now + interval } else { Nanos::MAX },
+            needs_service_position: self.is_active() || self.queried_at.is_some_and(is_recent),
+            may_close: self.closing.is_some_and(|it| it.is_done || ctx.halt.is_some()),
+        }
+    }
+
+    pub(crate) fn drain_messages(&mut self, mut send: impl FnMut(&PeerAction) -> Outcome) -> usize {
+        let count = self.outbox.len();
+        for (to, message) in self.outbox.drain(..) {
+            send(&PeerAction::Transfer { to, message });
+        }
+        count
+    }
+
+    #[inline]
     fn is_active(&self) -> bool {
         self.attempt.is_some() || self.closing.is_some()
     }
@@ -254,15 +284,11 @@ fn check_state(ctx: &Context, attempt: &Attempt) -> Result<(), TransferError> {
     }
 }
 
-/// Transfers of leadership. In each duty cycle the agent passes in the messages of members and
-/// clients, and reports the position of the services if the core needs it. After
-/// [`Consensus::drain_peers`] it drains the messages to members and the notices to clients.
 impl Consensus {
     /// Begins to hand over the leadership: to the member `to`, or to any follower that has caught
-    /// up. [`Self::take_transfer_result`] returns the result. If a transfer is under way already,
-    /// it continues, and its result answers this request too.
-    #[doc(hidden)]
-    pub fn transfer_leadership(&mut self, to: Option<MemberId>, now: Now) {
+    /// up. If a transfer is under way already, it continues, and its result answers this request
+    /// too.
+    pub(crate) fn transfer_leadership(&mut self, to: Option<MemberId>, now: Now) {
         self.ctx.now = now;
         if let Some(attempt) = &self.transfers.attempt {
             self.transfers.result = attempt.changes_members.then_some(Err(TransferError::Behind));
@@ -276,21 +302,9 @@ impl Consensus {
         };
     }
 
-    /// Returns the result of a transfer once: the new leader, or why there is none.
-    pub fn take_transfer_result(&mut self) -> Option<Result<MemberId, TransferError>> {
-        self.transfers.result.take()
-    }
-
-    /// Reports up to where all services of this member have applied the log.
-    #[doc(hidden)]
-    pub fn set_service_position(&mut self, position: Position) {
-        self.transfers.service_position = position;
-    }
-
     /// Handles a message of another member. Counts it as refused if its sender id is not that of
     /// another member.
-    #[doc(hidden)]
-    pub fn on_transfer_message(&mut self, message: &MemberTransfer, now: Now) {
+    pub(crate) fn on_transfer_message(&mut self, message: &MemberTransfer, now: Now) {
         self.ctx.now = now;
         let is_other = |id| self.ctx.members.is_peer(MemberId(id));
         match *message {
@@ -310,17 +324,6 @@ impl Consensus {
             }
             _ => self.ctx.counters.refused += 1,
         }
-    }
-
-    /// Calls `send` for each message to another member, and returns their number. `send` may drop a
-    /// message.
-    pub fn drain_transfer_messages(
-        &mut self,
-        mut send: impl FnMut(MemberId, &MemberTransfer),
-    ) -> usize {
-        let count = self.transfers.outbox.len();
-        self.transfers.outbox.drain(..).for_each(|(to, message)| send(to, &message));
-        count
     }
 
     /// Whether this member has completed the election of `term` or a later term, and has applied
@@ -458,36 +461,5 @@ impl Consensus {
         };
         let is_wanted = leader != self.ctx.id() && attempt.requested.is_none_or(|id| id == leader);
         Some(if is_wanted { Ok(leader) } else { Err(TransferError::OtherLeader) })
-    }
-}
-
-impl Status<'_> {
-    /// Whether this member has begun a transfer that has no result yet.
-    #[must_use]
-    pub fn is_transferring(self) -> bool {
-        self.0.transfers.attempt.is_some()
-    }
-
-    /// How often this member has handed over its leadership since its start.
-    #[must_use]
-    pub fn transfer_count(self) -> u64 {
-        self.0.transfers.count
-    }
-
-    /// When a transfer, or the preparation for a shutdown, needs the next tick; `Nanos::MAX` if
-    /// neither is under way.
-    #[must_use]
-    pub fn transfer_due(self) -> Nanos {
-        if !self.0.transfers.is_active() {
-            return Nanos::MAX;
-        }
-        self.0.ctx.mono() + if self.0.transfers.blocks_events() { SHORT_INTERVAL } else { INTERVAL }
-    }
-
-    /// Whether the agent has to pass in [`crate::Extension::ServicePosition`] in this duty cycle.
-    #[must_use]
-    pub fn needs_service_position(self) -> bool {
-        let is_recent = |at| at + survey::SILENCE_TIMEOUT > self.0.ctx.mono();
-        self.0.transfers.is_active() || self.0.transfers.queried_at.is_some_and(is_recent)
     }
 }

@@ -25,7 +25,7 @@ fn a_follower_repeats_its_request_until_the_replay_arrives() {
     // The leader's log ends at 960, and that of the follower is empty.
     let log_position = Position(960);
     bench.receive(PeerMessage::NewLeadershipTerm(NewLeadershipTerm { log_position, ..m }));
-    assert_eq!(bench.core.election_state(), ElectionState::FollowerCatchupInit);
+    assert_eq!(bench.core.status().election_state, ElectionState::FollowerCatchupInit);
     assert_eq!(requests(&mut bench), 0, "requested before the endpoint of the replay is known");
     bench.on_archive(ArchiveInput::CatchupReady);
     assert_eq!(requests(&mut bench), 1);
@@ -88,7 +88,7 @@ fn a_leader_replays_its_log_once_for_a_repeated_request() {
     let stop = ArchiveAction::StopCatchup { member: ONE };
     bench.receive(request(0));
     assert_eq!(bench.archive(), [start(0)]);
-    assert_eq!(bench.core.catchup_endpoint(ONE), Some("host:1"));
+    assert_eq!(bench.core.status().member(ONE).unwrap().catchup_endpoint, Some("host:1"));
     bench.receive(request(0));
     assert_eq!(bench.archive(), []);
     bench.receive(request(32));

@@ -123,8 +123,11 @@ fn a_cluster_without_faults_elects_once_and_serves() {
     world.workload = true;
     world.run_steps(4_000);
     assert_eq!(world.check.violation, None);
-    let elections: u64 =
-        world.nodes.iter().map(|node| node.core.as_ref().unwrap().counters().elections).sum();
+    let elections: u64 = world
+        .nodes
+        .iter()
+        .map(|node| node.core.as_ref().unwrap().status().counters.elections)
+        .sum();
     assert_eq!(elections, 3, "one per member");
     assert!(world.check.committed.len() > 500);
 }

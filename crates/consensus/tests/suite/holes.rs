@@ -18,7 +18,7 @@ const TABLE: [(i64, i64); 2] = [(0, 0), (3, 64)];
 
 fn set_holes(bench: &mut Bench, ranges: &[(i64, i64)]) {
     let hole = |&(from, to): &(i64, i64)| Hole::new(Position(from), Position(to));
-    bench.core.set_holes(at(bench.ms), &ranges.iter().map(hole).collect::<Vec<_>>());
+    bench.core.handle(at(bench.ms), Input::Holes(&ranges.iter().map(hole).collect::<Vec<_>>()));
 }
 
 /// The directory of a member whose log has the terms of [`TABLE`], and ends at 160.
@@ -89,14 +89,14 @@ fn r1_and_r3_a_member_with_a_hole_keeps_its_log_and_is_no_candidate_until_the_re
         bench.tick(1_000);
         assert!(bench.peers().iter().all(|it| matches!(it, PeerAction::Send { .. })));
         assert_eq!(
-            (bench.core.election_state(), bench.archive()),
+            (bench.core.status().election_state, bench.archive()),
             (ElectionState::Canvass, vec![])
         );
     }
     set_holes(&mut bench, &[]);
     bench.tick(1);
     bench.tick(200);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
 }
 
 #[test]
@@ -114,12 +114,12 @@ fn r3_a_candidate_that_learns_of_a_hole_does_not_win() {
         bench.receive(canvass(member, 3, 160));
     }
     bench.tick(1_000);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     set_holes(&mut bench, &[(96, 128)]);
     for member in [ONE, TWO] {
         bench.receive(crate::bench::vote(member, term(4)));
     }
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -128,12 +128,18 @@ fn r3_a_leader_stays_with_a_hole_in_what_it_has_committed_and_leaves_with_a_late
     bench.lead();
     bench.archive();
     set_holes(&mut bench, &[(96, 128), (160, 256)]);
-    assert!(bench.core.is_leading() && bench.core.needed_hole().is_none());
+    assert!(bench.core.status().is_leading && bench.core.status().repair().needed_hole.is_none());
     bench.core.handle(at(bench.ms), Input::Appended(Position(352)));
     set_holes(&mut bench, &[(96, 128), (256, 352)]);
     leave_log(&mut bench, 352);
-    assert_eq!(bench.core.needed_hole(), Some(Hole::new(Position(256), Position(352))));
-    assert_eq!((bench.core.election_state(), bench.archive()), (ElectionState::Canvass, vec![]));
+    assert_eq!(
+        bench.core.status().repair().needed_hole,
+        Some(Hole::new(Position(256), Position(352)))
+    );
+    assert_eq!(
+        (bench.core.status().election_state, bench.archive()),
+        (ElectionState::Canvass, vec![])
+    );
 }
 
 #[test]
@@ -145,11 +151,17 @@ fn r4_under_a_leader_it_waits_without_a_timeout_and_acknowledges_nothing_from_th
         bench.tick(1_000);
         let actions = bench.peers();
         assert_eq!((actions.len(), canvassed(&actions)), (1, vec![(3, 96)]));
-        assert_eq!((bench.core.awaited_leader(), bench.archive()), (Some(ONE), vec![]));
+        assert_eq!(
+            (bench.core.status().repair().awaited_leader, bench.archive()),
+            (Some(ONE), vec![])
+        );
     }
     set_holes(&mut bench, &[]);
     meet_leader(&mut bench, 160);
-    assert_eq!((bench.core.awaited_leader(), bench.core.terms().last()), (None, term(4)));
+    assert_eq!(
+        (bench.core.status().repair().awaited_leader, bench.core.status().terms.last()),
+        (None, term(4))
+    );
 }
 
 #[test]
@@ -166,7 +178,7 @@ fn a_log_that_damage_has_made_longer_than_the_leaders_forces_an_election_if_a_qu
             bench.tick(1_000);
         }
         assert_eq!(bench.archive(), []);
-        bench.core.candidate_term() > term(3)
+        bench.core.status().candidate_term > term(3)
     };
     assert!(forces_election(128, 2));
     assert!(!forces_election(128, 1) && !forces_election(160, 2));
@@ -179,7 +191,7 @@ fn r4_a_follower_in_service_leaves_the_log_for_a_hole_that_it_has_not_applied() 
     bench.archive();
     bench.core.handle(at(bench.ms), Input::Recorded(Position(256)));
     set_holes(&mut bench, &[(96, 128)]);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
     set_holes(&mut bench, &[(96, 128), (192, 224)]);
     leave_log(&mut bench, 256);
     assert_eq!(canvassed(&bench.peers()), [(3, 192)]);
@@ -209,13 +221,13 @@ fn a_replay_that_has_ended_at_a_hole_continues_from_there_after_the_repair() {
 #[test]
 fn f1_cuts_a_hole_that_the_leader_never_had_and_no_piece_is_given_across_the_cut() {
     let mut bench = damaged();
-    let before = bench.core.piece_claim(Position(64));
+    let before = bench.core.status().piece_claim(Position(64));
     meet_leader(&mut bench, 96);
     assert_eq!(bench.archive(), [ArchiveAction::Truncate { position: Position(96) }]);
-    assert_eq!(bench.core.piece_claim(Position(64)), None);
+    assert_eq!(bench.core.status().piece_claim(Position(64)), None);
     bench.on_archive(ArchiveInput::Truncated { position: Position(96) });
-    assert_eq!((bench.core.needed_hole(), bench.core.loss()), (None, None));
-    let after = bench.core.piece_claim(Position(64));
+    assert_eq!((bench.core.status().repair().needed_hole, bench.core.status().loss), (None, None));
+    let after = bench.core.status().piece_claim(Position(64));
     assert_eq!(may_give(term(3), before, after), None);
     assert_eq!(may_give(term(3), after, after), Some(Position(96)));
 }
@@ -223,7 +235,7 @@ fn f1_cuts_a_hole_that_the_leader_never_had_and_no_piece_is_given_across_the_cut
 #[test]
 fn r5_a_piece_has_the_term_of_both_logs_and_ends_with_it() {
     let bench = damaged();
-    let claim = |position| bench.core.piece_claim(Position(position));
+    let claim = |position| bench.core.status().piece_claim(Position(position));
     assert_eq!(may_give(term(0), claim(32), claim(32)), Some(Position(64)));
     assert_eq!(may_take(term(0), claim(32)), Some(Position(64)));
     assert_eq!(may_give(term(3), claim(64), claim(64)), Some(Position(160)));
@@ -238,16 +250,16 @@ fn r5_a_piece_has_the_term_of_both_logs_and_ends_with_it() {
 #[test]
 fn r6_a_hole_is_given_up_only_under_a_leader_and_counts_as_a_loss() {
     let mut bench = damaged();
-    bench.core.give_up_hole(at(bench.ms));
-    assert_eq!((bench.core.loss(), bench.archive()), (None, vec![]));
+    bench.core.handle(at(bench.ms), Input::GiveUpHole);
+    assert_eq!((bench.core.status().loss, bench.archive()), (None, vec![]));
     meet_leader(&mut bench, 160);
-    bench.core.give_up_hole(at(bench.ms));
+    bench.core.handle(at(bench.ms), Input::GiveUpHole);
     let loss = Loss { cut: Some(Position(96)), term: term(3), acknowledged: Position(160) };
     assert!(bench.peers().contains(&PeerAction::Persist(Persist::Loss(loss))));
     leave_log(&mut bench, 160);
     assert_eq!(bench.archive(), [ArchiveAction::Truncate { position: Position(96) }]);
     bench.on_archive(ArchiveInput::Truncated { position: Position(96) });
-    assert_eq!(bench.core.needed_hole(), None);
+    assert_eq!(bench.core.status().repair().needed_hole, None);
 }
 
 #[test]
@@ -256,9 +268,9 @@ fn a_member_with_a_stored_loss_waits_for_the_repair_too_and_still_does_not_vote(
     let mut bench = start(3, &Recovery { loss, ..directory() }, (96, 128));
     assert_eq!(votes(&bench.receive(request(TWO, 4, 3, 320))), []);
     meet_leader(&mut bench, 320);
-    assert_eq!((bench.core.awaited_leader(), bench.archive()), (Some(ONE), vec![]));
+    assert_eq!((bench.core.status().repair().awaited_leader, bench.archive()), (Some(ONE), vec![]));
     set_holes(&mut bench, &[]);
-    assert_eq!(bench.core.loss(), loss);
+    assert_eq!(bench.core.status().loss, loss);
 }
 
 #[test]
@@ -280,8 +292,11 @@ fn a_stored_truncation_at_a_hole_is_not_carried_out() {
 fn a_single_member_waits_for_a_needed_hole_and_leads_with_the_repaired_end() {
     let mut bench = start(1, &directory(), (128, 160));
     bench.tick(600_000);
-    assert_eq!((bench.core.halted(), bench.core.election_state()), (None, ElectionState::Canvass));
-    bench.core.on_repaired_end(at(bench.ms), Position(192));
+    assert_eq!(
+        (bench.core.status().halted, bench.core.status().election_state),
+        (None, ElectionState::Canvass)
+    );
+    bench.core.handle(at(bench.ms), Input::RepairedEnd(Position(192)));
     set_holes(&mut bench, &[]);
     bench.peers();
     assert_eq!(bench.archive(), [ArchiveAction::CreatePublication { position: Position(192) }]);
@@ -290,7 +305,7 @@ fn a_single_member_waits_for_a_needed_hole_and_leads_with_the_repaired_end() {
 #[test]
 fn a_hole_that_the_snapshot_covers_changes_nothing_also_at_the_end_of_the_log() {
     let recovery = Recovery { snapshot: Some((term(3), Position(160), 0)), ..directory() };
-    assert_eq!(start(1, &recovery, (96, 160)).core.role(), consensus::Role::Leader);
+    assert_eq!(start(1, &recovery, (96, 160)).core.status().role, consensus::Role::Leader);
     let mut bench = start(3, &recovery, (96, 160));
     assert_eq!(canvassed(&bench.peers()), [(3, 160)]);
     bench.lead();
@@ -301,10 +316,10 @@ fn an_end_that_is_repaired_while_the_log_closes_replaces_the_earlier_one() {
     let mut bench = start(3, &directory(), (128, 160));
     bench.receive(new_leadership_term(&TABLE, 3, 3));
     bench.receive(commit(TWO, 4, 0));
-    bench.core.on_repaired_end(at(bench.ms), Position(192));
+    bench.core.handle(at(bench.ms), Input::RepairedEnd(Position(192)));
     set_holes(&mut bench, &[]);
     leave_log(&mut bench, 160);
-    assert_eq!(bench.core.append_position(), Position(192));
+    assert_eq!(bench.core.status().append_position, Position(192));
 }
 
 #[test]
@@ -312,8 +327,8 @@ fn a_term_that_may_begin_at_the_true_end_of_a_damaged_last_frame_counts_as_lost(
     let terms = records(&[(0, 0), (3, 64), (5, 192)]);
     let recovery = Recovery { terms, candidate_term: term(5), ..directory() };
     let loss = Loss { cut: None, term: term(5), acknowledged: Position(192) };
-    assert_eq!(start(3, &recovery, (128, 160)).core.loss(), Some(loss));
-    assert_eq!(start(3, &recovery, (96, 128)).core.loss(), None, "the end is certain");
+    assert_eq!(start(3, &recovery, (128, 160)).core.status().loss, Some(loss));
+    assert_eq!(start(3, &recovery, (96, 128)).core.status().loss, None, "the end is certain");
 }
 
 /// Three members that have served, and are then all down.

@@ -55,7 +55,7 @@ fn h1_a_member_with_a_loss_neither_votes_nor_becomes_candidate() {
     for _ in 0..200 {
         bench.tick(1_000);
         assert_eq!(votes(&bench.peers()), 0);
-        assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+        assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     }
     // A member with the same log votes if it has lost nothing.
     let mut without_loss = Bench::of_three(&[(0, 0), (3, 64)], 96, 3);
@@ -79,7 +79,7 @@ fn h1_a_leader_below_the_promise_is_refused_without_a_candidacy() {
         (term(-1), Position(0))
     );
     assert_eq!(vote_request.candidate_term_id, term(6));
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -87,11 +87,11 @@ fn h2_in_the_last_term_of_the_lost_log_everything_acknowledged_must_be_recovered
     let table = [(0, 0), (3, 64)];
     let mut bench = lossy();
     bench.follow_leader(&table, 3, 128);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
-    assert!(bench.core.loss().is_some(), "160 bytes were acknowledged, 128 are recorded");
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
+    assert!(bench.core.status().loss.is_some(), "160 bytes were acknowledged, 128 are recorded");
     bench.core.handle(now(&bench), Input::Recorded(Position(160)));
     bench.tick(1);
-    assert_eq!(bench.core.loss(), None);
+    assert_eq!(bench.core.status().loss, None);
     assert!(bench.peers().contains(&PeerAction::Persist(Persist::Regained)));
 }
 
@@ -103,8 +103,8 @@ fn h2_in_a_later_term_the_log_of_its_leader_is_enough() {
     bench.receive(new_leadership_term(&table, 4, 3));
     bench.receive(new_leadership_term(&table, 4, 2));
     bench.follow_leader(&table, 4, 128);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
-    assert_eq!(bench.core.loss(), None);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
+    assert_eq!(bench.core.status().loss, None);
 }
 
 #[test]
@@ -122,8 +122,8 @@ fn h3_the_loss_is_durable_before_the_log_and_its_terms_are_truncated() {
     bench.on_archive(ArchiveInput::LogLeft { recorded: Position(160) });
     assert_eq!(bench.archive(), [ArchiveAction::Truncate { position: Position(96) }]);
     bench.on_archive(ArchiveInput::Truncated { position: Position(96) });
-    assert_eq!(bench.core.append_position(), Position(96));
-    assert_eq!(bench.core.terms().last(), term(3));
+    assert_eq!(bench.core.status().append_position, Position(96));
+    assert_eq!(bench.core.status().terms.last(), term(3));
     // `cut: None` means that the log is truncated. The loss itself remains.
     let loss = Loss { cut: None, ..loss };
     assert!(bench.peers().contains(&PeerAction::Persist(Persist::Loss(loss))));
@@ -151,7 +151,7 @@ fn h3_corruption_beyond_the_known_end_counts_while_the_log_is_closing() {
     bench.on_archive(ArchiveInput::Failed);
     bench.peers();
     bench.archive();
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
     // The core knows of a log up to 160, but the archive has recorded it up to 224.
     bench.on_archive(ArchiveInput::Rotten { position: Position(192) });
     let loss = Loss { cut: Some(Position(192)), term: term(3), acknowledged: Position(160) };
@@ -166,16 +166,16 @@ fn h4_a_followed_term_binds_even_if_its_record_was_lost() {
     let table = [(0, 0), (3, 64), (5, 160)];
     bench.receive(new_leadership_term(&table, 5, 3));
     bench.receive(new_leadership_term(&table, 5, 2));
-    assert_eq!(bench.core.terms().last(), term(5));
+    assert_eq!(bench.core.status().terms.last(), term(5));
     bench.on_archive(ArchiveInput::Rotten { position: Position(96) });
     bench.peers();
     bench.on_archive(ArchiveInput::LogLeft { recorded: Position(160) });
     bench.on_archive(ArchiveInput::Truncated { position: Position(96) });
     // The record of term 5 is lost, but the member still refuses the leader of term 4.
-    assert_eq!(bench.core.terms().last(), term(3));
+    assert_eq!(bench.core.status().terms.last(), term(3));
     bench.receive(new_leadership_term(&[(0, 0), (3, 64), (4, 160)], 4, 3));
-    assert_eq!(bench.core.counters().promises_kept, 1);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().counters.promises_kept, 1);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -183,6 +183,6 @@ fn a_member_with_a_corrupt_log_stops_if_the_others_are_no_quorum() {
     // The only member of its cluster.
     let mut bench = Bench::single();
     bench.on_archive(ArchiveInput::Rotten { position: Position(32) });
-    let (position, recorded) = (Position(32), bench.core.append_position());
-    assert_eq!(bench.core.halted(), Some(&Halt::LogRotten { position, recorded }));
+    let (position, recorded) = (Position(32), bench.core.status().append_position);
+    assert_eq!(bench.core.status().halted, Some(&Halt::LogRotten { position, recorded }));
 }

@@ -53,7 +53,7 @@ fn change(world: &mut World, from: &[usize], to: &[usize]) {
 /// The members of the settled membership, as far as member `index` knows. Tests wait until all new
 /// members know the new membership, because the old members may stop only then.
 fn settled(world: &World, index: usize) -> Vec<usize> {
-    let known = world.nodes[index].core.as_ref().map(|core| core.introduction().known);
+    let known = world.nodes[index].core.as_ref().map(|core| core.status().introduction().known);
     let settled = known.and_then(|known| known.settled);
     settled.iter().flat_map(|it| &it.seats).map(|seat| seat.member.0 as usize).collect()
 }
@@ -118,7 +118,7 @@ fn new_members_do_not_continue_without_the_member_that_has_the_log() {
         if !is_settled {
             cuts += 1;
             let mut cores = world.nodes[1..3].iter().filter_map(|node| node.core.as_ref());
-            assert!(!cores.any(|core| core.is_leading()), "cut after {delay} steps");
+            assert!(!cores.any(|core| core.status().is_leading), "cut after {delay} steps");
         }
         world.heal();
         world.must_converge(6_000);
@@ -161,7 +161,7 @@ fn two_members_without_logs_do_not_begin_without_the_third() {
     assert_eq!(world.leader(), None);
     let core = world.nodes[0].core.as_ref().unwrap();
     let unheard = vec![MemberId(2)];
-    assert_eq!(core.obstacle(), Some(consensus::Obstacle::NewCluster { unheard }));
+    assert_eq!(core.status().obstacle(), Some(consensus::Obstacle::NewCluster { unheard }));
     world.nodes[2].restart_at = world.step;
     world.must_converge(3_000);
     assert_eq!(world.check.violation, None);
@@ -211,7 +211,7 @@ fn a_majority_of_replaced_disks_waits_for_an_operator() {
     }
     world.run_steps(3_000);
     assert_eq!(world.leader(), None);
-    let obstacle = world.nodes[0].core.as_ref().unwrap().obstacle();
+    let obstacle = world.nodes[0].core.as_ref().unwrap().status().obstacle();
     assert!(matches!(obstacle, Some(consensus::Obstacle::Majority { .. })), "{obstacle:?}");
 }
 
@@ -254,7 +254,7 @@ fn a_candidate_makes_no_second_proposal_in_the_term_of_a_stored_one() {
     };
     let mut bench = Bench::with(3, &recovery, |_| {});
     assert_eq!(bench.win_election(), term(6));
-    let proposed = bench.core.introduction().known.proposed;
+    let proposed = bench.core.status().introduction().known.proposed;
     assert_eq!(proposed, [membership(6, own, 3)], "the proposal of term 5 has ended");
 }
 
@@ -268,7 +268,7 @@ fn restored_member() -> (Bench, [Introduction; 3]) {
     let known = Some(KnownMemberships::default());
     let recovery = Recovery { incarnation: Incarnation(5), known, ..Recovery::empty() };
     let bench = Bench::with(3, &recovery, |_| {});
-    let restored = bench.core.introduction();
+    let restored = bench.core.status().introduction();
     let candidate =
         Introduction { membership: Some(membership(Some(MemberId(1)), 5)), ..restored.clone() };
     let known = KnownMemberships { settled: Some(membership(None, 4)), proposed: Vec::new() };
@@ -279,11 +279,11 @@ fn restored_member() -> (Bench, [Introduction; 3]) {
 #[test]
 fn a_restored_voter_does_not_store_the_membership_of_an_old_directory() {
     let (mut bench, [restored, candidate, old]) = restored_member();
-    bench.core.introduce(MemberId(2), &old);
-    bench.core.introduce(MemberId(1), &candidate);
+    bench.introduce(MemberId(2), &old);
+    bench.introduce(MemberId(1), &candidate);
     assert_eq!(votes(&bench.receive(request(MemberId(1), 0, -1, 0))), [false; 0]);
-    assert_eq!(bench.core.introduction().known, KnownMemberships::default());
-    bench.core.introduce(MemberId(2), &restored);
+    assert_eq!(bench.core.status().introduction().known, KnownMemberships::default());
+    bench.introduce(MemberId(2), &restored);
     assert_eq!(votes(&bench.receive(request(MemberId(1), 0, -1, 0))), [true]);
 }
 
@@ -291,15 +291,15 @@ fn a_restored_voter_does_not_store_the_membership_of_an_old_directory() {
 fn a_restored_candidate_does_not_store_the_membership_of_an_old_directory() {
     let (mut bench, [restored, _, old]) = restored_member();
     for member in [MemberId(1), MemberId(2)] {
-        bench.core.introduce(member, &restored);
+        bench.introduce(member, &restored);
         bench.receive(canvass(member, -1, 0));
     }
-    assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+    assert_eq!(bench.core.status().election_state, ElectionState::Nominate);
     // A late message of the process that ran on the old directory.
-    bench.core.introduce(MemberId(2), &old);
+    bench.introduce(MemberId(2), &old);
     bench.tick(1_000);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
-    assert_eq!(bench.core.introduction().known, KnownMemberships::default());
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
+    assert_eq!(bench.core.status().introduction().known, KnownMemberships::default());
 }
 
 /// Member 0 leads three members whose directories have the incarnation 5. Member 2 introduces
@@ -313,21 +313,21 @@ fn proposal_after(reported: &[i64]) -> Option<Incarnation> {
     let mut bench = Bench::with(3, &recovery, |_| {});
     let led_term = bench.lead();
     for &incarnation in reported {
-        let (incarnation, own) = (Incarnation(incarnation), bench.core.introduction());
-        bench.core.introduce(TWO, &Introduction { incarnation, membership: None, ..own });
+        let (incarnation, own) = (Incarnation(incarnation), bench.core.status().introduction());
+        bench.introduce(TWO, &Introduction { incarnation, membership: None, ..own });
     }
     // No follower reports any more, so the leader steps down.
     bench.tick(60_000);
     bench.archive();
-    bench.on_archive(ArchiveInput::LogLeft { recorded: bench.core.append_position() });
+    bench.on_archive(ArchiveInput::LogLeft { recorded: bench.core.status().append_position });
     bench.receive(canvass(ONE, led_term.0, 0));
     for _ in 0..100 {
-        if bench.core.election_state() == ElectionState::CandidateBallot {
+        if bench.core.status().election_state == ElectionState::CandidateBallot {
             break;
         }
         bench.tick(500);
     }
-    bench.core.introduction().membership.unwrap().incarnation_of(TWO)
+    bench.core.status().introduction().membership.unwrap().incarnation_of(TWO)
 }
 
 /// No election waits for a member that has to replay the log. If a candidate left such a member

@@ -2,8 +2,7 @@
 //! docs/internals/election.md.
 
 use consensus::{
-    ElectionState, Extension, Incarnation, Loss, MemberId, Observation, PeerAction, Persist,
-    Recovery,
+    ElectionState, Incarnation, Input, Loss, MemberId, Observation, PeerAction, Persist, Recovery,
 };
 use wire::cluster::progress::{IN_SERVICE, ProgressReport};
 use wire::position::Position;
@@ -37,7 +36,7 @@ fn reminder(from: MemberId, position: i64) -> ProgressReport {
 
 fn receive(bench: &mut Bench, reports: &[ProgressReport]) {
     for &report in reports {
-        bench.core.handle_extension(at(bench.ms), Extension::Progress(report));
+        bench.core.handle(at(bench.ms), Input::Progress(report));
     }
     bench.tick(1);
 }
@@ -45,7 +44,7 @@ fn receive(bench: &mut Bench, reports: &[ProgressReport]) {
 /// The report that member 0 sends next to this member.
 fn next_report(bench: &mut Bench, to: MemberId) -> ProgressReport {
     bench.tick(400);
-    bench.core.handle_extension(at(bench.ms), Extension::Observation(&Observation::default()));
+    bench.core.handle(at(bench.ms), Input::Observation(&Observation::default()));
     let mut sent = Vec::new();
     bench.core.drain_progress_reports(|id, report| sent.extend((id == to).then_some(report)));
     sent[0]
@@ -57,8 +56,8 @@ fn h5_a_member_that_lacks_synced_entries_keeps_its_log_and_does_not_vote() {
     receive(&mut bench, &[reminder(ONE, 160), reminder(TWO, 96)]);
     let loss = Loss { cut: None, term: term(3), acknowledged: Position(160) };
     assert!(bench.peers().contains(&PeerAction::Persist(Persist::Loss(loss))));
-    assert_eq!(bench.core.status().witness_of_loss(), Some(ONE));
-    assert_eq!((bench.archive(), bench.core.append_position()), (vec![], Position(96)));
+    assert_eq!(bench.core.status().witness_of_loss, Some(ONE));
+    assert_eq!((bench.archive(), bench.core.status().append_position), (vec![], Position(96)));
     assert_eq!(votes(&bench.receive(request(TWO, 4, 3, 160))), []);
 }
 
@@ -70,7 +69,7 @@ fn h5_nothing_is_lost_with_the_whole_log_another_directory_or_no_syncs() {
     {
         let mut bench = started(syncs);
         receive(&mut bench, &[first, reminder(TWO, 64)]);
-        assert_eq!(bench.core.loss(), None);
+        assert_eq!(bench.core.status().loss, None);
         assert_eq!(votes(&bench.receive(request(TWO, 4, 3, 96))), [true]);
     }
 }
@@ -88,7 +87,7 @@ fn h5_a_forgotten_vote_is_not_given_again() {
 fn h5_a_reminder_names_only_committed_entries() {
     let mut bench = Bench::of_three(&[(0, 0)], 64, 0);
     let led_term = bench.lead();
-    let committed = bench.core.commit_position().0;
+    let committed = bench.core.status().commit_position.0;
     bench.receive(append(TWO, led_term, committed + 96));
     let sent = next_report(&mut bench, TWO);
     assert_eq!((sent.receiver_log_term_id, sent.receiver_log_position), (led_term.0, committed));
@@ -109,10 +108,10 @@ fn h6_a_member_waits_for_the_reports_of_all_others_but_not_for_long() {
 #[test]
 fn h6_a_leader_in_service_ends_the_wait() {
     let mut bench = started(true);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
     let leader = ProgressReport { leader_member_id: 1, flags: IN_SERVICE, ..reminder(ONE, 96) };
     receive(&mut bench, &[leader]);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]

@@ -41,9 +41,14 @@ impl RecordingLog {
         let doubled = self.0.windows(2).any(|pair| pair[0].term == pair[1].term);
         assert!(!doubled, "{:?}", self.0);
         let (loaded, dropped) = TermTable::load(&self.0, Position(i64::MAX), true).unwrap();
-        assert_eq!((loaded.last(), dropped), (core.terms().last(), None));
+        assert_eq!((loaded.last(), dropped), (core.status().terms.last(), None));
         for id in 0..=loaded.last().0 {
-            assert_eq!(loaded.base_of(term(id)), core.terms().base_of(term(id)), "{:?}", self.0);
+            assert_eq!(
+                loaded.base_of(term(id)),
+                core.status().terms.base_of(term(id)),
+                "{:?}",
+                self.0
+            );
         }
     }
 }
@@ -53,7 +58,7 @@ impl RecordingLog {
 fn follow(bench: &mut Bench, file: &mut RecordingLog, table: &[(i64, i64)], led_term: i64) {
     // More rounds than any of these tests needs to compare, truncate and copy the terms.
     for _ in 0..12 {
-        let log_term = bench.core.terms().last().0;
+        let log_term = bench.core.status().terms.last().0;
         let actions = bench.receive(new_leadership_term(table, led_term, log_term));
         file.apply(&actions);
         let mut probes = std::collections::VecDeque::from(canvassed(&actions));
@@ -74,21 +79,21 @@ fn follow(bench: &mut Bench, file: &mut RecordingLog, table: &[(i64, i64)], led_
             }
         }
         file.apply(&bench.peers());
-        if bench.core.terms().last() == term(led_term) {
+        if bench.core.status().terms.last() == term(led_term) {
             return;
         }
     }
-    panic!("never followed: {:?}", bench.core.terms());
+    panic!("never followed: {:?}", bench.core.status().terms);
 }
 
 /// Lets the leader time out, so that the core returns to the canvass.
 fn leave(bench: &mut Bench, file: &mut RecordingLog) {
     // The heartbeat timeout is 10 s.
     bench.tick(60_000);
-    let recorded = bench.core.append_position();
+    let recorded = bench.core.status().append_position;
     bench.on_archive(ArchiveInput::LogLeft { recorded });
     file.apply(&bench.peers());
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -134,7 +139,7 @@ fn a_member_with_contradicting_term_records_stops() {
     // Term 1 cannot begin after term 2.
     let bench = Bench::of_three(&[(0, 0), (2, 64), (1, 96)], 128, 2);
     let [last, refused] = [(1, 96), (2, 64)].map(|pair| records(&[pair])[0]);
-    assert_eq!(bench.core.halted(), Some(&Halt::IncoherentTerm { last, refused }));
+    assert_eq!(bench.core.status().halted, Some(&Halt::IncoherentTerm { last, refused }));
 }
 
 #[test]
@@ -151,8 +156,9 @@ fn p2_a_torn_write_never_leaves_an_empty_term_as_the_newest() {
     let all = Persist::Term { term: term(4), base: Position(64), gap_from: term(1) };
     assert_eq!(persisted, Some(all));
     let torn = Bench::of_three(&[(0, 0), (4, 64), (1, 64)], 64, 4);
-    let bases: Vec<_> = (0..5).map(|id| torn.core.terms().base_of(term(id)).unwrap().0).collect();
-    assert_eq!((torn.core.terms().last(), bases), (term(4), vec![0, 64, 64, 64, 64]));
+    let bases: Vec<_> =
+        (0..5).map(|id| torn.core.status().terms.base_of(term(id)).unwrap().0).collect();
+    assert_eq!((torn.core.status().terms.last(), bases), (term(4), vec![0, 64, 64, 64, 64]));
 }
 
 #[test]
@@ -162,7 +168,11 @@ fn a_refused_vote_raises_the_candidate_term_and_binds_only_after_a_restart() {
     let term_4_table = [(0, 0), (4, 64)];
     bench.receive(new_leadership_term(&term_4_table, 4, 0));
     bench.receive(new_leadership_term(&term_4_table, 4, -1));
-    assert_eq!(bench.core.leader(), Some(ONE), "a refused vote does not bind before a restart");
+    assert_eq!(
+        bench.core.status().leader,
+        Some(ONE),
+        "a refused vote does not bind before a restart"
+    );
     // A request in a higher term ends the term of the leader. The member first closes the log of
     // that leader, so it has not voted yet.
     assert_eq!(votes(&bench.receive(request(TWO, 5, -1, 0))), []);
@@ -170,7 +180,7 @@ fn a_refused_vote_raises_the_candidate_term_and_binds_only_after_a_restart() {
     // (V1), and the member forces a new election (V2).
     let mut bench = Bench::of_three(&[(0, 0)], 64, 5);
     let actions = bench.receive(new_leadership_term(&term_4_table, 4, 0));
-    assert_eq!(bench.core.counters().promises_kept, 1);
+    assert_eq!(bench.core.status().counters.promises_kept, 1);
     let is_vote_request = |action: &&PeerAction| {
         matches!(action, PeerAction::Send { message: PeerMessage::RequestVote(m), .. }
             if m.candidate_term_id == term(6))
@@ -184,8 +194,8 @@ fn late_messages_of_a_former_leader_change_nothing() {
     let term_4_table = [(0, 0), (4, 64)];
     bench.receive(new_leadership_term(&term_4_table, 4, 0));
     bench.receive(new_leadership_term(&term_4_table, 4, -1));
-    assert_eq!(bench.core.terms().last(), term(4), "the term of the leader is recorded");
-    assert_eq!(bench.core.commit_position(), Position(0));
+    assert_eq!(bench.core.status().terms.last(), term(4), "the term of the leader is recorded");
+    assert_eq!(bench.core.status().commit_position, Position(0));
     leave(&mut bench, &mut RecordingLog::default());
     // The member follows term 6. Messages that the leader of term 4 sent earlier arrive now, twice.
     let term_6_table = [(0, 0), (4, 64), (6, 64)];
@@ -199,7 +209,7 @@ fn late_messages_of_a_former_leader_change_nothing() {
     for log_term in [4, 3, 0, -1] {
         bench.receive(from_two(new_leadership_term(&term_6_table, 6, log_term)));
     }
-    assert_eq!(bench.core.leader(), Some(TWO));
+    assert_eq!(bench.core.status().leader, Some(TWO));
     let commit = PeerMessage::CommitPosition(CommitPosition {
         leadership_term_id: term(4),
         log_position: Position(64),
@@ -212,8 +222,8 @@ fn late_messages_of_a_former_leader_change_nothing() {
         new_leadership_term(&term_4_table, 4, 4),
     ] {
         bench.receive(message);
-        assert_eq!(bench.core.leader(), Some(TWO));
-        assert_eq!(bench.core.commit_position(), Position(0));
+        assert_eq!(bench.core.status().leader, Some(TWO));
+        assert_eq!(bench.core.status().commit_position, Position(0));
     }
 }
 
@@ -295,7 +305,7 @@ fn actual_truncation(
             return (cut, dropped(&bench, last));
         }
         let is_over = dropped(&bench, last).is_some()
-            || bench.core.election_state() != ElectionState::Canvass;
+            || bench.core.status().election_state != ElectionState::Canvass;
         if is_over {
             return (recorded, dropped(&bench, last));
         }
@@ -308,7 +318,7 @@ fn actual_truncation(
 
 /// The lowest dropped term, if the newest term of the core is now below `last`.
 fn dropped(bench: &Bench, last: i64) -> Option<i64> {
-    let now = bench.core.terms().last().0;
+    let now = bench.core.status().terms.last().0;
     (now < last).then_some(now + 1)
 }
 

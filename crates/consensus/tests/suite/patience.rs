@@ -25,7 +25,7 @@ fn become_candidate(bench: &mut Bench) -> LeadershipTermId {
     bench.tick(1);
     // After failed ballots, the member waits for up to 10 s before it requests votes.
     bench.tick(10_000);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     let candidate_term = bench.peers().into_iter().find_map(|action| match action {
         PeerAction::Send { message: PeerMessage::RequestVote(m), .. } => Some(m.candidate_term_id),
         _ => None,
@@ -41,15 +41,15 @@ fn a_quorum_of_votes_wins_after_the_configured_time() {
     for _ in 0..4 {
         become_candidate(&mut bench);
         bench.tick(10_000);
-        assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+        assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     }
     let term = become_candidate(&mut bench);
     bench.receive(vote(ONE, term));
     bench.tick(998);
     // The candidate still waits for the vote of member 2.
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     bench.tick(2);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
 }
 
 #[test]
@@ -58,9 +58,9 @@ fn a_ballot_without_enough_votes_lasts_longer_after_failed_ones() {
     for span in [1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
         become_candidate(&mut bench);
         bench.tick(span - 2);
-        assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+        assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
         bench.tick(2);
-        assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+        assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     }
 }
 
@@ -70,18 +70,18 @@ fn a_leader_that_canvasses_is_left_before_the_heartbeat_timeout() {
     let table = [(0, 0), (1, 64)];
     bench.receive(new_leadership_term(&table, 1, 0));
     bench.receive(new_leadership_term(&table, 1, -1));
-    assert_eq!(bench.core.leader(), Some(ONE));
+    assert_eq!(bench.core.status().leader, Some(ONE));
     bench.receive(canvass(ONE, 1, 64));
     // The message may be an old one: the leader has just sent a message of its term.
-    assert_eq!(bench.core.leader(), Some(ONE));
+    assert_eq!(bench.core.status().leader, Some(ONE));
     // The leader has now sent nothing for two heartbeat intervals.
     bench.tick(400);
     bench.receive(canvass(ONE, 0, 64));
     bench.receive(canvass(TWO, 1, 64));
     // Neither report counts: the first has an older term, the second is from another member.
-    assert_ne!(bench.core.election_state(), ElectionState::Init);
+    assert_ne!(bench.core.status().election_state, ElectionState::Init);
     bench.receive(canvass(ONE, 1, 64));
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
 }
 
 /// A follower after its election. Member 1 leads it in term 1, and has just sent a message.
@@ -89,7 +89,7 @@ fn follower() -> Bench {
     let table = [(0, 0), (1, 64)];
     let mut bench = Bench::of_three(&table, 64, -1);
     bench.follow_leader(&table, 1, 128);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
     bench.receive(commit(ONE, 1, 128));
     bench
 }
@@ -99,15 +99,15 @@ fn a_refused_and_silent_leader_is_replaced_without_waiting_for_it() {
     let mut bench = follower();
     bench.core.handle(at(bench.ms), Input::PortUnreachable(ONE));
     bench.tick(19);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
     bench.on_archive(ArchiveInput::LogLeft { recorded: Position(128) });
     // Member 2 is the only other member that can answer.
     bench.receive(canvass(TWO, 1, 128));
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     bench.receive(vote(TWO, term(2)));
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
 }
 
 /// A follower that has left its leader because messages to the leader were refused. The leader is
@@ -116,10 +116,10 @@ fn follower_behind_a_firewall() -> Bench {
     let mut bench = follower();
     bench.core.handle(at(bench.ms), Input::PortUnreachable(ONE));
     bench.tick(20);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
     bench.on_archive(ArchiveInput::LogLeft { recorded: Position(128) });
     bench.follow_leader(&[(0, 0), (1, 64)], 1, 128);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
     bench.receive(commit(ONE, 1, 128));
     bench
 }
@@ -133,7 +133,7 @@ fn a_refused_leader_that_sends_heartbeats_is_left_only_once() {
     bench.receive(commit(ONE, 1, 128));
     // The refusal is older than this heartbeat, so only the heartbeat timeout of 10 s counts.
     bench.tick(9_999);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
 }
 
 #[test]
@@ -144,9 +144,9 @@ fn a_refused_leader_on_a_busy_machine_has_more_time_for_its_next_heartbeat() {
     bench.core.handle(at(bench.ms), Input::PortUnreachable(ONE));
     // A quarter more than the pause of 400 ms.
     bench.tick(499);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_member_that_waits_before_its_ballot_reports_its_log_again_at_once() {
     // member 1, and becomes candidate at once when it gets a report.
     bench.receive(canvass(MemberId(0), -1, 0));
     let actions = bench.receive(canvass(TWO, -1, 0));
-    assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+    assert_eq!(bench.core.status().election_state, ElectionState::Nominate);
     let is_report = |action: &&PeerAction| {
         matches!(action, PeerAction::Send { message: PeerMessage::CanvassPosition(_), .. })
     };
@@ -170,7 +170,7 @@ fn after_failed_ballots() -> Bench {
     for _ in 0..4 {
         become_candidate(&mut bench);
         bench.tick(10_000);
-        assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+        assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     }
     bench
 }
@@ -182,9 +182,9 @@ fn a_ballot_with_a_vote_against_it_ends_after_the_configured_time() {
     let PeerMessage::Vote(against) = vote(ONE, term) else { unreachable!() };
     bench.receive(PeerMessage::Vote(Vote { vote: false, ..against }));
     bench.tick(998);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     bench.tick(2);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -193,11 +193,11 @@ fn a_ballot_ends_after_the_configured_time_if_a_higher_term_was_requested() {
     let term = become_candidate(&mut bench);
     // The other candidate has an older log, so it does not get this member's vote.
     bench.receive(request(ONE, term.0 + 1, -1, 0));
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     // This vote no longer counts, because the member now knows a higher term.
     bench.receive(vote(TWO, term));
     bench.tick(1_000);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -207,9 +207,9 @@ fn a_ballot_ends_after_the_configured_time_if_a_candidate_missed_its_request() {
     // Member 1 requests votes in a lower term, so it has not received the request of this member.
     bench.receive(request(ONE, term.0 - 1, 0, 64));
     bench.tick(998);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     bench.tick(2);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 /// The members that are asked for their votes in `term` when `ms` have passed.
@@ -237,7 +237,7 @@ fn a_member_that_reports_instead_of_voting_is_asked_again() {
         assert_eq!(asked_after(&mut bench, 499, term), []);
         assert_eq!(asked_after(&mut bench, 1, term), [ONE]);
         bench.receive(vote(ONE, term));
-        assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+        assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
     }
 }
 
@@ -263,28 +263,28 @@ fn the_refusal_of_a_repeated_request_takes_no_vote_back() {
     bench.receive(PeerMessage::Vote(granted));
     bench.receive(PeerMessage::Vote(Vote { vote: false, ..granted }));
     bench.tick(1_000);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
 }
 
 /// Member 0 votes for member 1 in the next term. Member 1 then introduces itself as if its
 /// candidate term were `lag` lower, with its proposal if it still `stands`.
 fn vote_and_hear(bench: &mut Bench, lag: i64, stands: bool) {
-    let own = bench.core.introduction();
+    let own = bench.core.status().introduction();
     let since = own.candidate.0 + 1;
     let membership = Some(Membership::first(&[MemberId(0), ONE, TWO]));
     let candidate = Introduction { candidate: term(since), membership, ..own };
-    bench.core.introduce(ONE, &candidate);
+    bench.introduce(ONE, &candidate);
     bench.receive(request(ONE, since, 0, 64));
     let membership = candidate.membership.clone().filter(|_| stands);
     let later = Introduction { candidate: term(since - lag), membership, ..candidate };
-    bench.core.introduce(ONE, &later);
+    bench.introduce(ONE, &later);
     bench.tick(0);
 }
 
 /// How long member 0 stays in the ballot in which it has just voted, to the next 500 ms.
 fn time_as_voter(bench: &mut Bench) -> i64 {
     let began = bench.ms;
-    while bench.core.election_state() == ElectionState::FollowerBallot {
+    while bench.core.status().election_state == ElectionState::FollowerBallot {
         bench.tick(500);
     }
     bench.ms - began
@@ -325,14 +325,14 @@ fn failed_joins_under_a_serving_leader_do_not_lengthen_the_wait_for_that_leader(
     });
     for _ in 0..4 {
         bench.receive(new_leadership_term(&table, 1, 1));
-        assert_eq!(bench.core.leader(), Some(ONE));
+        assert_eq!(bench.core.status().leader, Some(ONE));
         bench.on_archive(ArchiveInput::Failed);
         bench.on_archive(ArchiveInput::LogLeft { recorded: Position(64) });
     }
     bench.receive(new_leadership_term(&table, 1, 1));
     bench.receive(commit(ONE, 1, 128));
     bench.tick(399);
-    assert_eq!(bench.core.leader(), Some(ONE));
+    assert_eq!(bench.core.status().leader, Some(ONE));
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
 }

@@ -57,7 +57,7 @@ fn a_term_far_above_all_known_ones_is_refused_and_counted() {
     for far in [i64::MAX, 1 << 40, (1 << 20) + 1] {
         assert_eq!(bench.receive(request(ONE, far, -1, 0)), []);
     }
-    assert_eq!(bench.core.counters().refused, 3);
+    assert_eq!(bench.core.status().counters.refused, 3);
     assert_eq!(bench.receive(request(MemberId(7), 1, -1, 0)), [], "no member of this cluster");
     assert_eq!(votes(&bench.receive(request(ONE, 1 << 19, -1, 0))), [true]);
 }
@@ -68,7 +68,7 @@ fn v1_a_leader_below_the_promise_is_refused_and_v2_forces_an_election() {
     // The candidate term 5 was stored before the restart, so the leader of term 4 is refused.
     let mut bench = Bench::of_three(&[(0, 0)], 64, 5);
     let actions = bench.receive(new_leadership_term(&table, 4, 0));
-    assert_eq!(bench.core.counters().promises_kept, 1);
+    assert_eq!(bench.core.status().counters.promises_kept, 1);
     // The leader gets a report with a higher log term. All other members, including the leader, get
     // a vote request.
     assert_eq!(canvassed(&actions), [(5, 0)]);
@@ -77,7 +77,7 @@ fn v1_a_leader_below_the_promise_is_refused_and_v2_forces_an_election() {
         _ => None,
     });
     assert_eq!(requested_terms.collect::<Vec<_>>(), [term(6), term(6)]);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn v1_own_nominations_do_not_bind() {
     bench.receive(canvass(TWO, 0, 64));
     bench.tick(1);
     bench.tick(1_000);
-    assert_eq!(bench.core.election_state(), ElectionState::CandidateBallot);
+    assert_eq!(bench.core.status().election_state, ElectionState::CandidateBallot);
     let is_request = |action: &PeerAction| {
         matches!(action, PeerAction::Send { message: PeerMessage::RequestVote(m), .. }
             if m.candidate_term_id == term(2))
@@ -98,10 +98,10 @@ fn v1_own_nominations_do_not_bind() {
     bench.tick(2_000);
     // The member's own ballot in term 2 has failed. The member may still follow the leader of the
     // lower term 1.
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     bench.receive(new_leadership_term(&[(0, 0), (1, 64)], 1, 0));
     bench.receive(new_leadership_term(&[(0, 0), (1, 64)], 1, -1));
-    assert_eq!(bench.core.leader(), Some(ONE));
+    assert_eq!(bench.core.status().leader, Some(ONE));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn v2_a_member_that_is_not_the_appointed_leader_forces_an_election_and_accepts_n
     for member in [ONE, TWO] {
         bench.receive(vote(member, term(6)));
     }
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn f1_the_log_is_truncated_where_the_term_tables_diverge() {
     bench.on_archive(ArchiveInput::Truncated { position: Position(96) });
     let dropped = PeerAction::Persist(Persist::DropTerms { from: term(2) });
     assert_eq!(bench.peers().first(), Some(&dropped), "the empty term 2 is dropped too");
-    assert_eq!(bench.core.append_position(), Position(96));
+    assert_eq!(bench.core.status().append_position, Position(96));
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn list_terms(bench: &mut Bench) -> Vec<i64> {
 fn f2_one_copy_covers_all_older_terms() {
     let mut bench = Bench::of_three(&[], 0, -1);
     assert_eq!(list_terms(&mut bench), [320]);
-    assert_eq!(bench.core.terms().records(), records(&MANY_TERMS[..5]));
+    assert_eq!(bench.core.status().terms.records(), records(&MANY_TERMS[..5]));
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn a_copy_that_ended_too_early_is_continued_after_a_pause() {
 fn a_new_leader_announces_the_recording_from_which_followers_can_copy() {
     let mut bench = Bench::of_three(&[], 0, -1);
     // The recording began with a copy of the former leader's log.
-    bench.core.set_recording_id(RecordingId(7));
+    bench.core.handle(at(bench.ms), Input::RecordingId(RecordingId(7)));
     bench.win_election();
     bench.peers();
     bench.on_archive(ArchiveInput::PublicationReady { session_id: 9 });
@@ -283,7 +283,7 @@ fn f4_a_commit_position_below_the_base_of_the_term_does_not_count() {
     let mut bench = Bench::of_three(&[(0, 0)], 64, -1);
     bench.receive(new_leadership_term(&theirs, 4, 0));
     bench.receive(new_leadership_term(&theirs, 4, -1));
-    assert_eq!(bench.core.election_state(), ElectionState::FollowerReplay);
+    assert_eq!(bench.core.status().election_state, ElectionState::FollowerReplay);
     let commit = |from, at_term, position| {
         PeerMessage::CommitPosition(CommitPosition {
             leadership_term_id: term(at_term),
@@ -318,7 +318,7 @@ fn f5_committed_entries_are_never_truncated() {
     bench.receive(new_leadership_term(&theirs, 5, 2));
     bench.receive(new_leadership_term(&theirs, 5, 0));
     assert_eq!(
-        bench.core.halted(),
+        bench.core.status().halted,
         Some(&Halt::CommittedCut {
             leader: ONE,
             term: term(5),
@@ -326,7 +326,7 @@ fn f5_committed_entries_are_never_truncated() {
             committed: Position(128),
         })
     );
-    assert_eq!(bench.core.module_state(), ModuleState::Closed);
+    assert_eq!(bench.core.status().module_state, ModuleState::Closed);
 }
 
 #[test]
@@ -346,7 +346,7 @@ fn f6_a_leader_with_inconsistent_bases_is_refused() {
     for message in bad {
         assert_eq!(bench.receive(PeerMessage::NewLeadershipTerm(message)), [], "{message:?}");
     }
-    assert_eq!(bench.core.counters().refused, 6);
+    assert_eq!(bench.core.status().counters.refused, 6);
 }
 
 #[test]
@@ -370,10 +370,10 @@ fn l2_only_reports_from_the_leaders_term_count() {
     bench.receive(canvass(ONE, 0, 960));
     bench.receive(append(TWO, term(led_term.0 - 1), 960));
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
     bench.receive(append(ONE, led_term, 64));
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderReplay);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderReplay);
     let replay = ArchiveAction::StartReplay { from: Position(0), to: Position(64) };
     assert_eq!(bench.archive(), [replay]);
 }
@@ -390,7 +390,7 @@ fn l2_a_report_from_the_leaders_term_is_answered_and_counted() {
             if *to == TWO && m.next_leadership_term_id.is_none())
     });
     assert!(answered);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderReplay);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderReplay);
 }
 
 #[test]
@@ -404,7 +404,7 @@ fn l4_leadership_ends_at_any_sign_of_a_higher_term() {
         let mut bench = Bench::of_three(&[], 0, -1);
         let led_term = bench.win_election();
         bench.receive(sign(led_term.0));
-        assert_eq!(bench.core.election_state(), ElectionState::Init);
+        assert_eq!(bench.core.status().election_state, ElectionState::Init);
         assert!(bench.archive().contains(&ArchiveAction::LeaveLog));
     }
 }
@@ -415,9 +415,9 @@ fn l4_a_leader_without_an_active_quorum_steps_down() {
     bench.win_election();
     // The heartbeat timeout is 10 s.
     bench.tick(9_999);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
 }
 
 #[test]
@@ -426,9 +426,9 @@ fn a_quorum_waits_for_the_missing_member_until_the_start_up_canvass_ends() {
     bench.receive(canvass(ONE, -1, 0));
     // The startup canvass timeout is 60 s.
     bench.tick(59_999);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+    assert_eq!(bench.core.status().election_state, ElectionState::Nominate);
 }
 
 #[test]
@@ -437,10 +437,10 @@ fn the_start_up_canvass_ends_when_a_member_with_an_older_log_asks_for_votes() {
     bench.tick(20_000);
     bench.receive(canvass(ONE, 0, 0));
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
     bench.receive(request(ONE, 1, 0, 0));
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+    assert_eq!(bench.core.status().election_state, ElectionState::Nominate);
 }
 
 #[test]
@@ -451,9 +451,9 @@ fn other_candidates_leave_the_first_one_time_to_be_elected() {
         let mut bench = Bench::with(3, &Recovery::empty(), |config| config.member_id = ONE);
         bench.receive(canvass(other, -1, 0));
         bench.tick(60_000);
-        assert_eq!(bench.core.election_state(), ElectionState::Nominate);
+        assert_eq!(bench.core.status().election_state, ElectionState::Nominate);
         bench.tick(ms);
-        bench.core.election_state()
+        bench.core.status().election_state
     };
     // Member 1 is the first candidate. Because its node has just started, it still waits for two
     // status intervals.
@@ -473,7 +473,7 @@ fn a_member_that_is_not_the_appointed_leader_never_nominates_itself() {
     bench.receive(canvass(ONE, -1, 0));
     bench.receive(canvass(TWO, -1, 0));
     bench.tick(600_000);
-    assert_eq!(bench.core.election_state(), ElectionState::Canvass);
+    assert_eq!(bench.core.status().election_state, ElectionState::Canvass);
 }
 
 #[test]
@@ -496,7 +496,7 @@ fn a_single_member_leads_after_many_elections_without_a_commit() {
     };
     let mut bench = Bench::with(1, &recovery, |_| {});
     bench.peers();
-    assert_eq!(bench.core.halted(), None);
+    assert_eq!(bench.core.status().halted, None);
     assert_eq!(bench.archive(), [ArchiveAction::CreatePublication { position: Position(0) }]);
 }
 
@@ -504,19 +504,19 @@ fn a_single_member_leads_after_many_elections_without_a_commit() {
 fn a_single_member_commits_what_it_has_recorded_and_no_more() {
     // Each event takes 96 bytes. The first one is that of the new term.
     let mut bench = Bench::single();
-    assert_eq!(bench.core.commit_position(), Position(96));
+    assert_eq!(bench.core.status().commit_position, Position(96));
     bench.core.handle(at(bench.ms), Input::Control(Control::Suspend));
     assert_eq!(bench.log(), ["ClusterAction"]);
     bench.tick(1);
-    assert_eq!(bench.core.commit_position(), Position(96));
+    assert_eq!(bench.core.status().commit_position, Position(96));
     bench.record_all();
-    assert_eq!(bench.core.commit_position(), Position(192));
-    assert_eq!(bench.core.module_state(), ModuleState::Suspended);
+    assert_eq!(bench.core.status().commit_position, Position(192));
+    assert_eq!(bench.core.status().module_state, ModuleState::Suspended);
     bench.core.handle(at(bench.ms), Input::Control(Control::Resume));
     assert_eq!(bench.log(), ["ClusterAction"]);
-    assert_eq!(bench.core.toggle(), Toggle::Neutral);
+    assert_eq!(bench.core.status().toggle, Toggle::Neutral);
     bench.tick(100_000);
-    assert!(bench.core.is_leading(), "a single member has lost its quorum");
+    assert!(bench.core.status().is_leading, "a single member has lost its quorum");
 }
 
 #[test]
@@ -528,7 +528,7 @@ fn a_snapshot_is_recorded_once_it_is_complete_and_the_log_waits_for_it() {
     bench.record_all();
     let position = Position(192);
     assert_eq!(bench.archive(), [ArchiveAction::TakeSnapshot { position, term: term(0) }]);
-    assert_eq!(bench.core.module_state(), ModuleState::Snapshot);
+    assert_eq!(bench.core.status().module_state, ModuleState::Snapshot);
     let recording_id = Some(RecordingId(8));
     bench.on_archive(ArchiveInput::SnapshotTaken { recording_id });
     let recorded = bench.peers().into_iter().any(|action| {
@@ -536,8 +536,8 @@ fn a_snapshot_is_recorded_once_it_is_complete_and_the_log_waits_for_it() {
             if at == position && module == RecordingId(8))
     });
     assert!(recorded);
-    assert_eq!(bench.core.module_state(), ModuleState::Active);
-    assert_eq!(bench.core.toggle(), Toggle::Neutral);
+    assert_eq!(bench.core.status().module_state, ModuleState::Active);
+    assert_eq!(bench.core.status().toggle, Toggle::Neutral);
 }
 
 #[test]
@@ -549,8 +549,8 @@ fn a_failed_snapshot_leaves_no_record_and_the_cluster_continues() {
     bench.peers();
     bench.on_archive(ArchiveInput::SnapshotTaken { recording_id: None });
     assert!(!bench.peers().iter().any(|action| matches!(action, PeerAction::Persist(_))));
-    assert_eq!(bench.core.module_state(), ModuleState::Active);
-    assert_eq!(bench.core.toggle(), Toggle::Neutral);
+    assert_eq!(bench.core.status().module_state, ModuleState::Active);
+    assert_eq!(bench.core.status().toggle, Toggle::Neutral);
 }
 
 #[test]
@@ -561,11 +561,11 @@ fn a_shutdown_takes_a_snapshot_closes_the_term_and_ends() {
     bench.record_all();
     bench.on_archive(ArchiveInput::SnapshotTaken { recording_id: Some(RecordingId(8)) });
     bench.tick(1);
-    assert_eq!(bench.core.halted(), None, "the record of the snapshot is not durable yet");
+    assert_eq!(bench.core.status().halted, None, "the record of the snapshot is not durable yet");
     bench.peers();
     bench.tick(1);
     bench.tick(1);
-    assert_eq!(bench.core.halted(), Some(&Halt::Terminated));
+    assert_eq!(bench.core.status().halted, Some(&Halt::Terminated));
     let end = PeerAction::Persist(Persist::EndTerm { term: term(0), end: Position(192) });
     assert!(bench.peers().contains(&end));
 }
@@ -577,7 +577,7 @@ fn an_abort_ends_without_a_snapshot() {
     assert_eq!(bench.log(), Vec::<String>::new());
     bench.tick(1);
     bench.tick(1);
-    assert_eq!(bench.core.halted(), Some(&Halt::Terminated));
+    assert_eq!(bench.core.status().halted, Some(&Halt::Terminated));
     assert!(!bench.archive().iter().any(|a| matches!(a, ArchiveAction::TakeSnapshot { .. })));
 }
 
@@ -631,5 +631,5 @@ fn log_time_advances_slower_after_the_wall_clock_was_set_back() {
     // The time of the log advances by 7 s in 8 s, until the wall clock has caught up.
     assert_eq!(stamp(eight_seconds_after_step, Control::Suspend), 2_007_000);
     let step = ClockNotice::Step(Nanos(-500_001_000_000));
-    assert_eq!(bench.core.take_clock_notice(), Some(step));
+    assert_eq!(bench.core.poll_event(), Some(consensus::Event::Clock(step)));
 }

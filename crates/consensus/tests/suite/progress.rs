@@ -93,14 +93,14 @@ impl Leader {
             }
             self.bench.tick(0);
             self.bench.core.observe_progress(&self.own, at(self.bench.ms));
-            let health = self.bench.core.health();
-            assert_eq!(self.bench.core.is_leading(), health.give_way_count == 0);
+            let health = self.bench.core.status().health();
+            assert_eq!(self.bench.core.status().is_leading, health.give_way_count == 0);
             (health.give_way_count > 0).then_some((elapsed, health.give_way_cause))
         })
     }
 
     fn stall(&self) -> StallCause {
-        self.bench.core.health().stall
+        self.bench.core.status().health().stall
     }
 }
 
@@ -108,11 +108,11 @@ impl Leader {
 fn an_idle_leader_stays_and_counts_the_sound_members() {
     let mut leader = Leader::new();
     assert_eq!(leader.run(60_000), None);
-    let health = leader.bench.core.health();
+    let health = leader.bench.core.status().health();
     assert_eq!((health.condition, health.sound_members), (MemberCondition::Sound, Some(3)));
     leader.followers.pop();
     assert_eq!(leader.run(1_000), None);
-    assert_eq!(leader.bench.core.health().sound_members, Some(2));
+    assert_eq!(leader.bench.core.status().health().sound_members, Some(2));
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_leader_gives_way_if_its_log_is_committed_but_takes_no_entry() {
     leader.own.is_log_blocked = true;
     leader.set_able(false);
     assert_eq!(leader.run(10_000), None, "slow followers hold up the log");
-    assert!(leader.bench.core.health().commit_wait.as_millis() > 9_000);
+    assert!(leader.bench.core.status().health().commit_wait.as_millis() > 9_000);
     leader.set_able(true);
     assert_eq!(leader.run(10_000), Some((1_250, StallCause::Replication)));
 }
@@ -211,7 +211,7 @@ fn after_a_long_step_of_all_services_the_leader_has_twice_as_long_again() {
     let mut leader = Leader::new().append(true, true);
     leader.set_able(false);
     assert_eq!((leader.run(20_000), leader.stall()), (None, StallCause::Service));
-    assert_eq!(leader.bench.core.health().service_behind_others.0, 0);
+    assert_eq!(leader.bench.core.status().health().service_behind_others.0, 0);
     leader.set_able(true);
     let (elapsed, _) = leader.run(60_000).unwrap();
     assert!((43_000..46_000).contains(&elapsed), "{elapsed}");
@@ -231,7 +231,7 @@ fn a_stalled_leader_stays_until_a_follower_hears_a_quorum_without_it() {
     let mut leader = Leader::new().append(true, false);
     leader.followers.pop();
     assert_eq!((leader.run(10_000), leader.stall()), (None, StallCause::Replication));
-    assert!(leader.bench.core.health().commit_wait.as_millis() > 9_000);
+    assert!(leader.bench.core.status().health().commit_wait.as_millis() > 9_000);
     leader.followers[0].1 = Some(ProgressReport { able_count: 2, ..report(ONE) });
     assert_eq!(leader.run(10_000), Some((50, StallCause::Replication)));
 }
@@ -279,7 +279,7 @@ fn a_new_leader_waits_longer_for_its_followers_after_terms_without_a_commit() {
                 bench.core.on_progress_report(&report(id), at(bench.ms));
             }
             bench.core.observe_progress(&Observation::default(), at(bench.ms));
-            bench.core.health().give_way_count == count
+            bench.core.status().health().give_way_count == count
         });
         assert!(waited.is_some_and(|ms| (limit..=limit + 50).contains(&ms)), "{waited:?}");
         bench.on_archive(ArchiveInput::LogLeft { recorded: Position(0) });
@@ -299,7 +299,7 @@ fn a_member_that_wins_while_it_is_stalled_gets_time_to_copy_its_log() {
         bench.ms += 50;
         bench.core.observe_progress(&own, at(bench.ms));
     }
-    assert_eq!(bench.core.health().stall, StallCause::SharedMemory);
+    assert_eq!(bench.core.status().health().stall, StallCause::SharedMemory);
     bench.win_election();
     let waited = (50..10_000).step_by(50).find(|_| {
         bench.ms += 50;
@@ -307,7 +307,7 @@ fn a_member_that_wins_while_it_is_stalled_gets_time_to_copy_its_log() {
             bench.core.on_progress_report(&report(id), at(bench.ms));
         }
         bench.core.observe_progress(&own, at(bench.ms));
-        bench.core.health().give_way_count == 1
+        bench.core.status().health().give_way_count == 1
     });
     assert!(waited.is_some_and(|ms| (1_200..=1_300).contains(&ms)), "{waited:?}");
 }
@@ -359,7 +359,7 @@ fn a_leader_that_gave_way_tells_the_others_and_neither_stands_nor_vetoes_at_firs
             bench.receive(canvass(id, 0, 96));
         }
         bench.core.observe_progress(&own, at(bench.ms));
-        bench.core.election_state() != ElectionState::Canvass
+        bench.core.status().election_state != ElectionState::Canvass
     });
     assert!(waited.is_some_and(|steps| (24..30).contains(&steps)), "{waited:?}");
 }
@@ -383,7 +383,7 @@ fn a_stalled_member_does_not_stand_aside_if_an_older_list_of_members_needs_its_v
                 );
                 bench.receive(canvass(id, 0, 96));
             }
-            bench.core.election_state() != ElectionState::Canvass
+            bench.core.status().election_state != ElectionState::Canvass
         })
     };
     let (needed, unneeded) = (waits(&[MemberId(0), ONE]), waits(&[MemberId(0), ONE, TWO]));
@@ -420,7 +420,7 @@ fn a_veto_defeats_a_quorum_only_in_the_first_term_after_its_log() {
         bench.receive(PeerMessage::Vote(veto));
         bench.receive(vote(ONE, ballot));
         bench.tick(200);
-        assert_eq!(bench.core.election_state() == ElectionState::LeaderLogReplication, wins);
+        assert_eq!(bench.core.status().election_state == ElectionState::LeaderLogReplication, wins);
     }
 }
 
@@ -434,25 +434,25 @@ fn the_first_ballot_after_a_start_does_not_wait_for_an_absent_member_again() {
     bench.core.observe_progress(&Observation::default(), at(bench.ms));
     bench.receive(vote(ONE, term(1)));
     bench.tick(1);
-    assert_eq!(bench.core.election_state(), ElectionState::LeaderLogReplication);
+    assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
 }
 
 #[test]
 fn a_candidate_skips_the_terms_that_a_voter_has_used_up() {
     for (used, expected) in [(-1, 0), (0, 1), (7, 8), (i64::MAX - 1, 0)] {
         let mut bench = member(3, &Recovery::empty());
-        let mut introduction = bench.core.introduction();
+        let mut introduction = bench.core.status().introduction();
         introduction.candidate = term(used);
         (0..100).find(|_| {
-            bench.core.introduce(ONE, &introduction);
+            bench.introduce(ONE, &introduction);
             bench.core.on_progress_report(&report(ONE), at(bench.ms));
             for id in [ONE, TWO] {
                 bench.receive(canvass(id, -1, 0));
             }
             bench.tick(10);
-            bench.core.election_state() == ElectionState::CandidateBallot
+            bench.core.status().election_state == ElectionState::CandidateBallot
         });
-        assert_eq!(bench.core.introduction().candidate, term(expected), "after {used}");
+        assert_eq!(bench.core.status().introduction().candidate, term(expected), "after {used}");
     }
 }
 
@@ -475,7 +475,7 @@ fn a_follower_names_its_disk_or_the_link_by_whether_the_log_has_arrived() {
             bench.core.on_progress_report(&leader, at(bench.ms));
             bench.core.observe_progress(&own, at(bench.ms));
         }
-        assert_eq!(bench.core.health().condition, MemberCondition::Stalled(cause));
+        assert_eq!(bench.core.status().health().condition, MemberCondition::Stalled(cause));
     }
 }
 
@@ -483,7 +483,7 @@ fn a_follower_names_its_disk_or_the_link_by_whether_the_log_has_arrived() {
 fn time_without_log(bench: &mut Bench, committed: i64) -> i64 {
     let leader = ProgressReport { leader_member_id: 1, log_position: 960, ..report(ONE) };
     let start = bench.ms;
-    while bench.core.election_state() == ElectionState::Closed && bench.ms < start + 5000 {
+    while bench.core.status().election_state == ElectionState::Closed && bench.ms < start + 5000 {
         bench.tick(50);
         bench.receive(commit(ONE, 0, committed));
         bench.core.on_progress_report(&leader, at(bench.ms));
@@ -530,12 +530,12 @@ fn a_follower_leaves_only_its_own_leader_when_that_gives_way() {
         ProgressReport { leadership_term_id: -1, ..gave_way },
     ] {
         bench.core.on_progress_report(&other, at(bench.ms));
-        assert_eq!(bench.core.leader(), Some(ONE));
+        assert_eq!(bench.core.status().leader, Some(ONE));
     }
     bench.core.on_progress_report(&gave_way, at(bench.ms));
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
     bench.core.on_progress_report(&ProgressReport { member_id: 7, ..gave_way }, at(bench.ms));
-    assert_eq!(bench.core.counters().refused, 1);
+    assert_eq!(bench.core.status().counters.refused, 1);
 }
 
 #[test]
@@ -554,6 +554,6 @@ fn a_winner_that_cannot_create_its_log_tells_its_voters_who_then_stop_waiting() 
         let mut voter = member(3, &Recovery::empty());
         assert_eq!(votes(&voter.receive(request(ONE, ballot, -1, 0))), [true]);
         voter.core.on_progress_report(&sent, at(voter.ms));
-        assert_eq!(voter.core.election_state(), expected);
+        assert_eq!(voter.core.status().election_state, expected);
     }
 }

@@ -20,7 +20,7 @@ fn deposed(recorded: i64) -> (Bench, LeadershipTermId) {
     assert_eq!(bench.log(), ["ClusterAction"]);
     // A request for votes in a higher term ends the leadership.
     bench.receive(request(ONE, led_term.0 + 1, led_term.0, 960));
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
     bench.peers();
     bench.archive();
     bench.on_archive(ArchiveInput::LogLeft { recorded: Position(recorded) });
@@ -42,9 +42,9 @@ fn a_follower_does_not_terminate_if_the_shutdown_was_truncated() {
     bench.receive(new_leadership_term(&table, led_term.0 + 1, led_term.0));
     bench.receive(new_leadership_term(&table, led_term.0 + 1, led_term.0 - 1));
     bench.follow_leader(&table, led_term.0 + 1, 288);
-    assert_eq!(bench.core.election_state(), ElectionState::Closed);
-    assert_eq!(bench.core.commit_position(), Position(288));
-    assert_eq!(bench.core.module_state(), ModuleState::Active);
+    assert_eq!(bench.core.status().election_state, ElectionState::Closed);
+    assert_eq!(bench.core.status().commit_position, Position(288));
+    assert_eq!(bench.core.status().module_state, ModuleState::Active);
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_follower_terminates_if_the_next_leader_commits_the_shutdown() {
     bench.receive(new_leadership_term(&table, led_term.0 + 1, led_term.0 - 1));
     bench.receive(new_leadership_term(&table, led_term.0 + 1, led_term.0));
     let actions = bench.follow_leader(&table, led_term.0 + 1, 288);
-    assert_eq!(bench.core.halted(), Some(&Halt::Terminated));
+    assert_eq!(bench.core.status().halted, Some(&Halt::Terminated));
     let is_ack = |action: &PeerAction| {
         matches!(action, PeerAction::Send { message: PeerMessage::TerminationAck(_), .. })
     };
@@ -73,7 +73,7 @@ fn a_member_that_leads_again_without_the_shutdown_accepts_messages() {
     assert_eq!(admit, Admit::Drop);
     bench.receive(append(ONE, led_term, 960));
     bench.tick(1);
-    assert_eq!(bench.core.halted(), None);
+    assert_eq!(bench.core.status().halted, None);
 }
 
 /// This member follows the next leader. That leader has the shutdown in its log, but fails before
@@ -85,10 +85,10 @@ fn a_termination_of_an_earlier_leader_does_not_prevent_elections() {
     let table = [(led_term.0, 0), (led_term.0 + 1, 192)];
     bench.receive(new_leadership_term(&table, led_term.0 + 1, led_term.0));
     bench.receive(new_leadership_term(&table, led_term.0 + 1, led_term.0 - 1));
-    assert_eq!(bench.core.election_state(), ElectionState::FollowerReplay);
+    assert_eq!(bench.core.status().election_state, ElectionState::FollowerReplay);
     // The heartbeat timeout.
     bench.tick(10_000);
-    assert_eq!(bench.core.election_state(), ElectionState::Init);
+    assert_eq!(bench.core.status().election_state, ElectionState::Init);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_later_leader_may_request_another_termination() {
         log_position: Position(288),
     }));
     let actions = bench.follow_leader(&table, led_term.0 + 1, 288);
-    assert_eq!(bench.core.halted(), Some(&Halt::Terminated));
+    assert_eq!(bench.core.status().halted, Some(&Halt::Terminated));
     let ended = actions.into_iter().any(|action| {
         matches!(action, PeerAction::Send { to: ONE, message: PeerMessage::TerminationAck(m) }
             if m.log_position == Position(288))

@@ -2,8 +2,8 @@
 //! docs/internals/election.md.
 
 use consensus::{
-    ArchiveInput, Control, ElectionState, Extension, Halt, Input, LeadershipTermId, MemberId,
-    ModuleState, PeerAction, PeerMessage,
+    ArchiveInput, Control, ElectionState, Halt, Input, LeadershipTermId, MemberId, ModuleState,
+    PeerAction, PeerMessage,
 };
 use wire::position::Position;
 
@@ -21,12 +21,12 @@ fn leader() -> (Bench, LeadershipTermId) {
 /// The commit position after the leader has written up to `written`, and `followers` have recorded
 /// all that is published.
 fn commit(bench: &mut Bench, term: LeadershipTermId, written: i64, followers: &[MemberId]) -> i64 {
-    bench.core.handle_extension(at(bench.ms), Extension::Written(Position(written)));
+    bench.core.handle(at(bench.ms), Input::Written(Position(written)));
     for &follower in followers {
         bench.receive(append(follower, term, bench.published));
     }
     bench.tick(1);
-    bench.core.commit_position().0
+    bench.core.status().commit_position.0
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn followers_learn_at_once_of_a_commit_that_takes_much_of_their_window() {
         bench.peers();
         bench.published += length;
         bench.core.handle(at(bench.ms), Input::Appended(Position(bench.published)));
-        bench.core.handle_extension(at(bench.ms), Extension::Written(Position(bench.published)));
+        bench.core.handle(at(bench.ms), Input::Written(Position(bench.published)));
         let mut sent = Vec::new();
         for follower in [ONE, TWO] {
             sent.extend(bench.receive(append(follower, term, bench.published)));
@@ -69,7 +69,7 @@ fn the_request_for_a_snapshot_waits_for_the_sync_of_the_leader() {
     assert_eq!(bench.log(), ["ClusterAction"]);
     assert_eq!(commit(&mut bench, term, 288, &[ONE, TWO]), 96);
     bench.record_all();
-    assert_eq!(bench.core.commit_position(), Position(288));
+    assert_eq!(bench.core.status().commit_position, Position(288));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_request_may_follow_what_only_the_followers_have_recorded() {
     assert_eq!(bench.log(), ["ClusterAction"]);
     // The core asserts its invariants when it closes the log.
     bench.receive(request(ONE, term.0 + 1, term.0, 192));
-    assert_eq!(bench.core.commit_position(), Position(192));
+    assert_eq!(bench.core.status().commit_position, Position(192));
 }
 
 #[test]
@@ -89,9 +89,9 @@ fn an_abort_waits_for_the_sync_of_the_leader() {
     bench.core.handle(at(bench.ms), Input::Control(Control::Abort));
     bench.log();
     assert_eq!(commit(&mut bench, term, 192, &[ONE, TWO]), 192);
-    assert_ne!(bench.core.module_state(), ModuleState::Terminating);
+    assert_ne!(bench.core.status().module_state, ModuleState::Terminating);
     bench.record_all();
-    assert_eq!(bench.core.module_state(), ModuleState::Terminating);
+    assert_eq!(bench.core.status().module_state, ModuleState::Terminating);
 }
 
 #[test]
@@ -101,8 +101,8 @@ fn a_former_leader_goes_on_only_if_its_archive_has_synced_what_is_committed() {
         let (mut bench, term) = leader();
         assert_eq!(commit(&mut bench, term, 192, &[ONE, TWO]), 192);
         bench.receive(request(ONE, term.0 + 1, term.0, 192));
-        assert_eq!(bench.core.election_state(), ElectionState::Init);
+        assert_eq!(bench.core.status().election_state, ElectionState::Init);
         bench.on_archive(ArchiveInput::LogLeft { recorded: Position(recorded) });
-        assert_eq!(bench.core.halted(), halt.as_ref());
+        assert_eq!(bench.core.status().halted, halt.as_ref());
     }
 }

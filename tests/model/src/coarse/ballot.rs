@@ -79,7 +79,7 @@ impl World {
         ballot: (usize, usize, u32),
     ) {
         let voter = ballot.1;
-        if self.member(state, voter).node.core.loss().is_none()
+        if self.member(state, voter).node.core.status().loss.is_none()
             || self.election_state(state, voter) != ElectionState::Canvass
         {
             return;

@@ -166,7 +166,7 @@ pub fn next_log_event<'a>(nodes: impl Fn(usize) -> &'a Node, member: usize) -> O
     let publication = source.agent.publication.as_ref().filter(|s| s.session == image.session)?;
     if !image.is_joined {
         let has_caught_up =
-            publication.end() as i64 * crate::node::ENTRY == own.core.log_position().0;
+            publication.end() as i64 * crate::node::ENTRY == own.core.status().log_position.0;
         return (image.is_live && has_caught_up).then_some(EventKey::Join);
     }
     if !image.is_recorded {

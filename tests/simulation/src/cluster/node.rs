@@ -119,35 +119,36 @@ fn observer(
     move |module| {
         joins.observe(module, member, &oracle);
         let Some(core) = module.core() else { return };
-        if core.transfer_count() > 0 {
+        if core.status().counters.transfers > 0 {
             lock(&oracle).observe_transfers(member, core);
         }
         // Only a member that copies the log, or has not closed it yet, has terms beyond its end.
-        let state = core.election_state();
+        let state = core.status().election_state;
         let may_be_ahead =
             matches!(state, ElectionState::Init | ElectionState::FollowerLogReplication);
-        let base = core.terms().records().last().map_or(0, |record| record.base.0);
-        if base > core.append_position().0 && !may_be_ahead && core.halted().is_none() {
+        let base = core.status().terms.records().last().map_or(0, |record| record.base.0);
+        if base > core.status().append_position.0 && !may_be_ahead && core.status().halted.is_none()
+        {
             let violation = format!("I-17: member {member} is in {state:?} with a term at {base}");
             lock(&oracle).fail(violation);
         }
         *lock(&view) = CoreView {
-            is_leading: core.is_leading(),
-            is_recovered: core.module_state() != ModuleState::Init,
-            is_in_snapshot: core.module_state() == ModuleState::Snapshot,
-            is_suspended: core.module_state() == ModuleState::Suspended,
-            has_halted: core.halted().is_some(),
-            election: core.election_state(),
-            term: core.leadership_term_id().0,
-            commit: core.commit_position().0,
-            append: core.append_position().0,
-            has_lost_entries: core.loss().is_some(),
-            has_needed_hole: core.needed_hole().is_some(),
-            state_differs: core.health().stall == StallCause::StateDiffers,
+            is_leading: core.status().is_leading,
+            is_recovered: core.status().module_state != ModuleState::Init,
+            is_in_snapshot: core.status().module_state == ModuleState::Snapshot,
+            is_suspended: core.status().module_state == ModuleState::Suspended,
+            has_halted: core.status().halted.is_some(),
+            election: core.status().election_state,
+            term: core.status().leadership_term_id.0,
+            commit: core.status().commit_position.0,
+            append: core.status().append_position.0,
+            has_lost_entries: core.status().loss.is_some(),
+            has_needed_hole: core.status().repair().needed_hole.is_some(),
+            state_differs: core.status().health().stall == StallCause::StateDiffers,
             starts: joins.starts,
             has_joined: module.has_joined_from_snapshot(),
-            voters: core.status().voters().iter().map(|id| 1 << id.0).sum(),
-            counters: core.counters(),
+            voters: core.status().voters.iter().map(|id| 1 << id.0).sum(),
+            counters: core.status().counters,
         };
     }
 }

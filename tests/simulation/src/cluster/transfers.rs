@@ -52,16 +52,16 @@ impl Oracle {
     /// Counts and checks the hand-overs of a member. Call this after each pass of its module.
     pub(super) fn observe_transfers(&mut self, member: usize, core: &Consensus) {
         let Some(transfers) = self.transfers.0.get_mut(&member) else { return };
-        if transfers.count < core.transfer_count() {
-            transfers.count = core.transfer_count();
-            transfers.handed_over_at = Some(core.commit_position().0);
+        if transfers.count < core.status().counters.transfers {
+            transfers.count = core.status().counters.transfers;
+            transfers.handed_over_at = Some(core.status().commit_position.0);
             self.totals.requested_transfers += u64::from(!transfers.is_closing);
             self.totals.shutdown_transfers += u64::from(transfers.is_closing);
         }
         // The recording may still grow while the member closes the log in the election state
         // `Init`. So the check waits until the member has left that state.
-        let has_left_log = core.election_state() != ElectionState::Init;
-        let end = core.append_position().0;
+        let has_left_log = core.status().election_state != ElectionState::Init;
+        let end = core.status().append_position.0;
         if let Some(commit) = transfers.handed_over_at.take_if(|_| has_left_log)
             && end > commit
         {

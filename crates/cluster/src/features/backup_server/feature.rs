@@ -2,7 +2,7 @@
 //! [`Backups`]. Also passes this member's state, which is
 //! needed for the replies.
 
-use consensus::{ClusterSessionId, ElectionState, Extension, MemberId, ModuleState};
+use consensus::{ClusterSessionId, ElectionState, Input, MemberId, ModuleState};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::egress::EventCode;
 use wire::cluster::files::FileRequest;
@@ -34,14 +34,13 @@ impl Feature for Backups {
     ///   leader may need that member for a quorum.
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         let is_serving = matches!(
-            member.core.status().module_state(),
+            member.core.status().module_state,
             ModuleState::Active | ModuleState::Suspended | ModuleState::Snapshot
         );
-        let is_active =
-            is_serving && member.core.status().election_state() == ElectionState::Closed;
+        let is_active = is_serving && member.core.status().election_state == ElectionState::Closed;
         let timeouts = member.settings.consensus.timeouts;
-        self.committed = member.core.status().commit_position();
-        self.recorded = member.core.status().append_position();
+        self.committed = member.core.status().commit_position;
+        self.recorded = member.core.status().append_position;
         while let Some(message) = member.peers.next_from_backup() {
             if !is_active && !message.may_be_from_member() {
                 continue;
@@ -61,8 +60,8 @@ impl Feature for Backups {
         let counter = member.gauges.get_mut(Gauge::CommitPosition).map_or(-1, |it| it.id().0);
         let status = MemberStatus {
             member_id: member.settings.own.id,
-            leader: member.core.status().leader().unwrap_or(MemberId(-1)),
-            term: member.core.status().leadership_term_id(),
+            leader: member.core.status().leader.unwrap_or(MemberId(-1)),
+            term: member.core.status().leadership_term_id,
             members: &member.settings.members,
             service_count: member.settings.consensus.service_count,
             commit_position_counter: counter,
@@ -77,7 +76,7 @@ impl Feature for Backups {
         let done = self.advance(&status, &mut *member.clients.authenticator, now, report);
         for program in self.programs.drain(..) {
             if program.is_older {
-                member.core.handle_extension(now, Extension::OlderCopy);
+                member.core.handle(now, Input::OlderCopy);
             }
             member.facts.standbys.on_query(program, now.mono);
         }

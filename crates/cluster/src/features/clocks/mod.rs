@@ -1,7 +1,7 @@
 //! Exchanges the readings of the members' wall clocks, reports a wrong one, and appends the core's
 //! announcements of jumps (docs/internals/time.md).
 
-use consensus::{ClockVerdict, Extension, Outcome, PeerMessage};
+use consensus::{ClockVerdict, Input, Outcome, PeerMessage};
 use runtime::point::is_bug_injected;
 use runtime::{Halt, Now, Work};
 use wire::cluster::clock::ClockReport;
@@ -65,7 +65,7 @@ impl Feature for Clocks {
         if let Ok(report) = ClockReport::decode(bytes)
             && !is_bug_injected("leader-clock-unbounded")
         {
-            member.core.handle_extension(now, Extension::Clock(report));
+            member.core.handle(now, Input::Clock(report));
         }
     }
 

@@ -88,14 +88,14 @@ impl Feature for Diagnosis {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         member.errors.report_all(self.unreported.take());
         let status = member.core.status();
-        if let Some(witness) = status.witness_of_loss().filter(|_| !self.has_reported_witness) {
+        if let Some(witness) = status.witness_of_loss.filter(|_| !self.has_reported_witness) {
             self.has_reported_witness = true;
             member.errors.report(Event::OlderCopy(witness.0));
         }
-        let is_leaderless = status.election_state() == ElectionState::Canvass;
+        let is_leaderless = status.election_state == ElectionState::Canvass;
         // A member that has lost a part of its log does not vote. It reports the loss (see below)
         // instead of an obstacle to the election.
-        let has_loss = status.loss().is_some();
+        let has_loss = status.loss.is_some();
         let obstacle = status.obstacle().filter(|_| is_leaderless && !has_loss);
         let is_due = self.obstacle_report.is_due(obstacle.is_some(), OBSTACLE_REPORT_DELAY, now);
         let explanation = obstacle.filter(|_| is_due).and_then(|it| self.explain(member, &it, now));
@@ -129,9 +129,9 @@ impl Diagnosis {
         // At the first report, the publication to a member that just stopped is still connected.
         let trusts_connection = self.obstacle_report.count > 1;
         let absence = &|id: MemberId| {
-            let view = core.status().member_views().find(|view| view.0 == id);
+            let view = core.status().member(id).filter(|it| it.is_voter);
             let has_reported =
-                view.is_some_and(|(_, log, at)| log.is_some() && at.is_some_and(|at| at >= since));
+                view.is_some_and(|it| it.reported_log.is_some() && it.reported_at >= Some(since));
             let progress = core.status().peers_progress().find(|peer| peer.member == id);
             let is_heard = has_reported
                 || heartbeat_sender == Some(id)
@@ -145,7 +145,7 @@ impl Diagnosis {
         let followed = core.status().peers_progress().filter(|peer| peer.is_in_service);
         let followed = followed.filter_map(|peer| peer.leader).find(|&id| id != settings.own.id);
         let (leader, has_log) =
-            (heartbeat_sender.or(followed), core.status().append_position().0 > 0);
+            (heartbeat_sender.or(followed), core.status().append_position.0 > 0);
         (leader.is_none() || core.status().health().stall == StallCause::None)
             .then(|| halt::explain(obstacle, &Evidence { leader, has_log, absence }))
     }

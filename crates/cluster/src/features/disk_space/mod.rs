@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use consensus::{ArchiveInput, Extension, Input};
+use consensus::{ArchiveInput, Input};
 use runtime::files::Files;
 use runtime::{Halt, Nanos, Now, Work};
 
@@ -123,7 +123,7 @@ impl DiskSpace {
 impl Feature for DiskSpace {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         let Member { core, config, facts, errors, .. } = member;
-        let is_due = now.mono >= self.next_check && core.status().halted().is_none();
+        let is_due = now.mono >= self.next_check && core.status().halted.is_none();
         let Some(limit) = config.archive_storage.as_ref().filter(|_| is_due) else {
             return Ok(Work::NONE);
         };
@@ -132,7 +132,7 @@ impl Feature for DiskSpace {
         let Ok(free) = self.files.usable_space(&limit.path) else { return Ok(Work::NONE) };
         let (level, warning) = self.watch.on_free_space(limit, free);
         let refusal = (level >= SpaceLevel::Low).then(|| session_refusal(limit, free));
-        core.handle_extension(now, Extension::SessionRefusal(refusal));
+        core.handle(now, Input::SessionRefusal(refusal.as_deref()));
         if level == SpaceLevel::Exhausted {
             facts.storage_failure = warning;
             // The core ends the member, as if the archive were lost.

@@ -4,8 +4,8 @@
 mod awaited;
 mod request;
 
-use consensus::fingerprints::{Append, Doubt, FormatOptions};
-use consensus::{ElectionState, Extension, Outcome, PeerMessage};
+use consensus::fingerprints::{Doubt, FormatOptions};
+use consensus::{ElectionState, Input, PeerMessage};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::fingerprint::StateVote;
 use wire::cluster::rules::FORMAT as NEWEST_FORMAT;
@@ -69,7 +69,7 @@ impl Feature for Fingerprints {
 
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
         if let Ok(vote) = StateVote::decode(bytes) {
-            member.core.handle_extension(now, Extension::StateVote(vote));
+            member.core.handle(now, Input::StateVote(vote));
         }
     }
 
@@ -85,7 +85,7 @@ impl Feature for Fingerprints {
     fn before_tick(&mut self, member: &mut Member, _: bool, now: Now) -> Work {
         if !member.services.failures.is_empty() {
             for failed in member.services.failures.drain(..) {
-                member.core.handle_extension(now, Extension::Failed(failed));
+                member.core.handle(now, Input::Failed(failed));
             }
         }
         while let Some(vote) = member.services.votes.pop() {
@@ -96,7 +96,7 @@ impl Feature for Fingerprints {
 
     #[inline]
     fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
-        if self.is_used { self.send(member, now).and(append(member, now)) } else { Work::NONE }
+        if self.is_used { self.send(member, now) } else { Work::NONE }
     }
 }
 
@@ -110,7 +110,7 @@ impl Fingerprints {
             is_held: config.member.holds_format,
             keep_snapshots: keep,
         };
-        core.handle_extension(now, Extension::FormatOptions(options));
+        core.handle(now, Input::FormatOptions(options));
         Self::default()
     }
 
@@ -118,21 +118,21 @@ impl Fingerprints {
         let (cluster_id, member_id) = (member.settings.cluster_id, member.settings.own.id.0);
         let status = member.core.status();
         let subject = |it: &StateVote| (it.service_id, it.marker_position);
-        let is_known = status.fingerprints().own_votes().any(|it| subject(it) == subject(&vote));
+        let is_known = status.fingerprints.own_votes().any(|it| subject(it) == subject(&vote));
         // The many votes of a replay must not displace the messages of an election.
-        if !is_known && status.election_state() == ElectionState::Closed {
+        if !is_known && status.election_state == ElectionState::Closed {
             self.next_send = now.mono;
         }
-        // A service that has lost its hash in a release must not stop the markers.
+        // The votes of a service that has lost its hash in a release are still needed.
         self.is_used |= vote.has_hash || vote.format > 0;
         let vote = StateVote { member_id, cluster_id, ..vote };
-        member.core.handle_extension(now, Extension::StateVote(vote));
+        member.core.handle(now, Input::StateVote(vote));
     }
 
     fn send(&mut self, Member { core, peers, .. }: &mut Member, now: Now) -> Work {
         if now.mono >= self.next_send {
             self.next_send = now.mono + SEND_INTERVAL;
-            for vote in core.status().fingerprints().votes_to_send(now.mono) {
+            for vote in core.status().fingerprints.votes_to_send(now.mono) {
                 peers.send_to_all(|buffer| vote.encode(buffer));
             }
         }
@@ -140,13 +140,13 @@ impl Fingerprints {
     }
 
     fn show(&mut self, Member { core, counters, errors, .. }: &mut Member, now: Now) {
-        let (status, recorder) = (core.status(), core.status().fingerprints());
+        let (status, recorder) = (core.status(), core.status().fingerprints);
         let released = recorder.own_votes().map(|it| it.released_position).min().unwrap_or(0);
-        if status.election_state() == ElectionState::Closed {
-            let first_commit = self.first_commit.get_or_insert_with(|| status.commit_position());
+        if status.election_state == ElectionState::Closed {
+            let first_commit = self.first_commit.get_or_insert_with(|| status.commit_position);
             self.is_confirmed |= released >= first_commit.0;
         }
-        let doubt = (status.is_leading() && recorder.is_holding())
+        let doubt = (status.is_leading && recorder.is_holding())
             .then(|| recorder.doubt(now.mono))
             .flatten()
             .filter(|(.., since)| now.mono - *since >= DOUBT_DELAY);
@@ -186,12 +186,12 @@ impl Fingerprints {
 
     /// Returns whether it is done.
     fn confirm(&mut self, Member { core, .. }: &mut Member, now: Now) -> Result<bool, Refusal> {
-        let (status, recorder) = (core.status(), core.status().fingerprints());
-        if !status.is_leading() {
+        let (status, recorder) = (core.status(), core.status().fingerprints);
+        if !status.is_leading {
             return Err(Refusal::NotLeader);
         } else if matches!(recorder.doubt(now.mono), Some((Doubt::NoWitness, ..))) {
             self.is_confirming = true;
-            core.handle_extension(now, Extension::WitnessWaived);
+            core.handle(now, Input::WitnessWaived);
             return Ok(false);
         } else if !self.is_confirming {
             return Err(Refusal::NothingToConfirm);
@@ -203,25 +203,9 @@ impl Fingerprints {
 /// Returns whether the services have executed the entry.
 fn activate(Member { core, .. }: &mut Member, now: Now) -> Result<bool, Refusal> {
     core.activate(now)?;
-    Ok(format_of(core.status().fingerprints().own_votes()) >= NEWEST_FORMAT.cast_signed())
+    Ok(format_of(core.status().fingerprints.own_votes()) >= NEWEST_FORMAT.cast_signed())
 }
 
 fn format_of<'a>(votes: impl Iterator<Item = &'a StateVote>) -> i32 {
     votes.map(|it| it.format).min().unwrap_or(0).max(FORMAT_BEFORE_ACTIVATION)
-}
-
-fn append(Member { core, log, errors, .. }: &mut Member, now: Now) -> Work {
-    let Some(publisher) = log.publisher() else { return Work::NONE };
-    let (count, due) = core.drain_fingerprints(now, |entry| {
-        let outcome = match entry {
-            Append::Event(event) => publisher.append(event),
-            Append::Message(message) => publisher.append_own(&message),
-        };
-        // The publication is unusable then, so the next event ends the member.
-        outcome.unwrap_or_else(|error| {
-            errors.report(error);
-            Outcome::BackPressured
-        })
-    });
-    Work::done(count).due(due)
 }

@@ -1,6 +1,6 @@
 //! Does the I/O for the decisions about the identity of the log (docs/operating/log-identity.md).
 
-use consensus::{ElectionState, Extension, IdentityRole, next_identity};
+use consensus::{ElectionState, IdentityRole, Input, next_identity};
 use runtime::{Halt, Nanos, Now, Ports, Work};
 use wire::position::Position;
 
@@ -38,19 +38,18 @@ impl IdentityKeeper {
         self.store.poll().map_err(not_durable)?;
         let role = self.role(member);
         let Member { core, peers, facts, settings, .. } = member;
-        let is_serving = role.is_some() && core.status().election_state() == ElectionState::Closed;
+        let is_serving = role.is_some() && core.status().election_state == ElectionState::Closed;
         let state = self.store.state();
         facts.identity = state;
         peers.update_claim(|claim| {
-            let (incarnation, known) = core.status().memberships();
-            claim.set_directories(incarnation, known);
+            claim.set_directories(core.status().incarnation, core.status().memberships);
             (claim.state, claim.term) =
-                (state, is_serving.then(|| core.status().leadership_term_id()));
+                (state, is_serving.then(|| core.status().leadership_term_id));
         });
         peers.send_claim(now.mono);
         self.next_claim = now.mono + CLAIM_INTERVAL;
         if let Some(established) = state.established() {
-            core.handle_extension(now, Extension::LogIdentity(established));
+            core.handle(now, Input::LogIdentity(established));
             let was_awaited = std::mem::take(&mut facts.is_identity_awaited);
             return Ok(Work::done(usize::from(was_awaited)));
         }
@@ -61,8 +60,8 @@ impl IdentityKeeper {
             self.store.store(next).map_err(not_durable)?;
         }
         self.serving_since = is_serving.then(|| self.serving_since.unwrap_or(now.mono));
-        let has_leader = core.status().is_leading()
-            || claims.reporting().any(|it| Some(it.0) == core.status().leader());
+        let has_leader = core.status().is_leading
+            || claims.reporting().any(|it| Some(it.0) == core.status().leader);
         facts.is_identity_awaited = self.serving_since.is_some_and(|at| now.mono < at + WAIT_MAX)
             && has_leader
             && claims.reporting().count() + 1 >= settings.consensus.quorum();
@@ -72,18 +71,18 @@ impl IdentityKeeper {
 
     fn role(&self, member: &Member) -> Option<IdentityRole> {
         let Member { core, settings, .. } = member;
-        if core.status().is_leading() {
+        if core.status().is_leading {
             let term_base = core
                 .status()
-                .terms()
-                .base_of(core.status().leadership_term_id())
+                .terms
+                .base_of(core.status().leadership_term_id)
                 .unwrap_or(Position(0));
             let (quorum, random) = (settings.consensus.quorum(), self.random);
             return Some(IdentityRole::Leader { quorum, term_base, random });
         }
-        let follows = core.status().election_state() >= ElectionState::FollowerLogReplication;
-        let leader = core.status().leader().filter(|&leader| leader != settings.own.id);
-        leader.filter(|_| follows && core.status().halted().is_none()).map(IdentityRole::Follower)
+        let follows = core.status().election_state >= ElectionState::FollowerLogReplication;
+        let leader = core.status().leader.filter(|&leader| leader != settings.own.id);
+        leader.filter(|_| follows && core.status().halted.is_none()).map(IdentityRole::Follower)
     }
 }
 
@@ -102,7 +101,7 @@ impl Feature for IdentityKeeper {
         } else {
             is_full_pass
                 || self.serving_since.is_none()
-                || member.core.status().election_state() != ElectionState::Closed
+                || member.core.status().election_state != ElectionState::Closed
         };
         let work = if is_due { self.step(member, now)? } else { Work::NONE };
         member.facts.is_writing_identity = self.store.is_writing();

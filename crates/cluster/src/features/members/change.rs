@@ -23,7 +23,6 @@ pub(crate) fn encode_request(change: MemberChange) -> i64 {
     match change {
         MemberChange::Add(id) => 1 + 2 * i64::from(id.0),
         MemberChange::Remove(id) => 2 + 2 * i64::from(id.0),
-        _ => 0,
     }
 }
 
@@ -71,12 +70,12 @@ impl Changes {
     /// After the end of its leadership it reads those that were not committed by then.
     pub(super) fn take_committed(&mut self, member: &Member) -> Option<MemberList> {
         let (status, &Appended { term, end, .. }) = (member.core.status(), self.appended.as_ref()?);
-        let is_kept = status.terms().records().iter().any(|record| record.term == term)
-            && status.terms().end_of(term).is_none_or(|term_end| term_end >= end);
-        if is_kept && status.commit_position() >= end {
+        let is_kept = status.terms.records().iter().any(|record| record.term == term)
+            && status.terms.end_of(term).is_none_or(|term_end| term_end >= end);
+        if is_kept && status.commit_position >= end {
             return self.appended.take().map(|it| it.list);
         }
-        self.appended.take_if(|_| !status.is_leading() || status.leadership_term_id() != term);
+        self.appended.take_if(|_| !status.is_leading || status.leadership_term_id != term);
         None
     }
 
@@ -112,7 +111,7 @@ impl Changes {
     fn append(&mut self, member: &mut Member, list: MemberList, now: Now) -> bool {
         let Member { core, log, errors, .. } = member;
         let Some(publisher) = log.publisher() else { return false };
-        let (text, term) = (list.to_text(), core.status().leadership_term_id());
+        let (text, term) = (list.to_text(), core.status().leadership_term_id);
         let (log_id, log_position) = (list.log_id.0.cast_signed(), list.position.0);
         let entry = MemberListEntry { log_id, log_position, list: text.as_bytes() };
         // The publication is unusable after an error, so the next event ends the member.
@@ -148,9 +147,9 @@ fn next_list(
         return Err(ChangeError::OtherVersion(id));
     }
     let log_id = facts.identity.established().ok_or(ChangeError::NotActive)?.id;
-    let position = core.status().log_position();
+    let position = core.status().log_position;
     // A member that is still leaving, and has no vote any more, has to join again.
-    let joins = |id| change == MemberChange::Add(id) && !core.status().voters().contains(&id);
+    let joins = |id| change == MemberChange::Add(id) && !core.status().voters.contains(&id);
     let since = |id| last.and_then(|last| last.row(id)).map_or(Position(0), |row| row.since);
     let row = |member: &ClusterMember| Row {
         member: member.clone(),

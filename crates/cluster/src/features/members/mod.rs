@@ -16,7 +16,7 @@ pub(crate) mod overview;
 
 use std::io;
 
-use consensus::{Extension, KnownMemberships, MemberId};
+use consensus::{Input, KnownMemberships, MemberId};
 use runtime::event_log::codes::cluster as codes;
 use runtime::point::is_bug_injected;
 use runtime::{Halt, Nanos, Now, Ports, Work};
@@ -191,13 +191,13 @@ impl MemberLists {
     /// A leader first waits for its write. Otherwise its election would wait for the writes of all
     /// members, while the clients wait too.
     fn inform_core(&mut self, member: &mut Member, now: Now) {
-        if !self.is_news || self.is_writing && member.core.status().is_leading() {
+        if !self.is_news || self.is_writing && member.core.status().is_leading {
             return;
         }
         let configured = || self.configured.iter().map(|member| member.id).collect();
         let members = &self.list.as_ref().map_or_else(configured, MemberList::wanted);
         let is_in_force = self.list.as_ref().is_some_and(|list| list.is_in_force);
-        member.core.handle_extension(now, Extension::WantedMembers { members, is_in_force });
+        member.core.handle(now, Input::WantedMembers { members, is_in_force });
         (self.is_news, self.is_managed) = (false, true);
     }
 
@@ -268,8 +268,8 @@ impl Feature for MemberLists {
     /// Precedes the core's actions, because a new leader's publication depends on its voters.
     #[inline]
     fn after_tick(&mut self, member: &mut Member, _: bool, _: Now) -> Result<Work, Halt> {
-        if self.is_managed && member.settings.consensus.members != member.core.status().voters() {
-            member.settings.consensus.members = member.core.status().voters().to_vec();
+        if self.is_managed && member.settings.consensus.members != member.core.status().voters {
+            member.settings.consensus.members = member.core.status().voters.to_vec();
             member.log.set_voters(&member.settings.consensus.members);
         }
         Ok(Work::NONE)

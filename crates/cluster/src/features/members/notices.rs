@@ -64,7 +64,7 @@ impl Notices {
 
     pub(super) fn send(&mut self, member: &mut Member, list: Option<&MemberList>, now: Nanos) {
         let since = self.leaderless_since.unwrap_or(now);
-        self.leaderless_since = member.core.status().leader().is_none().then_some(since);
+        self.leaderless_since = member.core.status().leader.is_none().then_some(since);
         let is_leaderless = self.leaderless_since.is_some_and(|at| at + LEADERLESS_TIME <= now);
         if now < self.next_send || list.is_none() && !is_leaderless {
             return;

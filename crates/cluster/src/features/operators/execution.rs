@@ -34,7 +34,7 @@ impl RemoteExecution {
                 None => Err(Failure::Unsupported("this member has no monitor")),
             },
             (Command::FindLeader, _) => return Err(name_members(member)),
-            _ if !member.core.status().is_leading() => Err(Failure::NotLeader),
+            _ if !member.core.status().is_leading => Err(Failure::NotLeader),
             (_, Some(request)) => match Execution::begin(request, &mut Own { member, now }) {
                 Ok(execution) => return Ok(Self::Request(execution)),
                 Err(verdict) => verdict,
@@ -61,7 +61,7 @@ impl RemoteExecution {
 /// Lets an operator with an outdated list find the present members. The text has three lines: why
 /// this member does not lead, its id unless it is unlisted, and `id=endpoint` for each member.
 fn name_members(Member { core, counters, settings, .. }: &Member) -> Answer {
-    let (outcome, reason) = match core.status().is_leading() {
+    let (outcome, reason) = match core.status().is_leading {
         true => (Outcome::Done, String::new()),
         false => (Outcome::NotLeader, Failure::NotLeader.to_string()),
     };
@@ -103,11 +103,11 @@ impl Counters for Own<'_> {
             return self.member.counters.replace(type_id, old, new);
         }
         let core = &mut self.member.core;
-        let before = core.status().toggle();
+        let before = core.status().toggle;
         if let Some(control) = counters::control(new).filter(|_| before as i64 == old) {
             core.handle(self.now, Input::Control(control));
         }
-        core.status().toggle() != before
+        core.status().toggle != before
     }
 
     fn endpoint_of(&self, member_id: i32) -> Option<String> {
@@ -116,6 +116,6 @@ impl Counters for Own<'_> {
     }
 
     fn is_running(&self) -> bool {
-        self.member.core.status().halted().is_none()
+        self.member.core.status().halted.is_none()
     }
 }

@@ -97,7 +97,7 @@ impl Feature for Operators {
     /// Answers in the last pass of a member that ends.
     #[inline]
     fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
-        if member.core.status().halted().is_some() {
+        if member.core.status().halted.is_some() {
             show_outcomes(member);
             self.connections.iter_mut().for_each(|it| it.advance(member, now));
         }
@@ -108,10 +108,10 @@ impl Feature for Operators {
 fn show_outcomes(Member { core, counters, settings, .. }: &mut Member) {
     let (status, is_suspended) = (core.status(), counters.get(SUSPENSIONS) % 2 == 1);
     let opposite = if is_suspended { ModuleState::Active } else { ModuleState::Suspended };
-    if status.committed_module_state() == opposite {
+    if status.control().committed_state == opposite {
         counters.add(SUSPENSIONS, 1);
     }
-    match status.ending_member_count() {
+    match status.control().ending_member_count {
         Some(count) if count >= settings.consensus.members.len() => counters.set(ENDING, ALL_END),
         Some(count) if count >= settings.consensus.quorum() => counters.set(ENDING, QUORUM_ENDS),
         _ => {}
@@ -236,7 +236,7 @@ impl Connection {
             member.counters.add(REQUESTS, 1);
             self.log(member, request, &result);
         }
-        let leader_member_id = member.core.status().leader().map_or(-1, |it| it.0);
+        let leader_member_id = member.core.status().leader.map_or(-1, |it| it.0);
         let (request_id, outcome, text) = (request.id, *outcome, text.as_bytes());
         let mut bytes = Vec::new();
         encode_into(&OperatorResponse { request_id, outcome, leader_member_id, text }, &mut bytes);

@@ -43,7 +43,7 @@ pub(super) fn publish(member: &mut Member, health: &Health, shown: &mut Vec<Clus
     counters.set(SERVICE_WAIT, health.service_wait.0);
     counters.set(BEHIND_OTHERS, health.service_behind_others.0);
     counters.set(SOUND_MEMBERS, health.sound_members.map_or(-1, |count| count as i64));
-    counters.set(LEADER_ID, core.status().leader().map_or(-1, |leader| leader.0.into()));
+    counters.set(LEADER_ID, core.status().leader.map_or(-1, |leader| leader.0.into()));
     counters.set(GIVE_WAY_CAUSE, health.give_way_cause.code().into());
     counters.set(GIVE_WAY_COUNT, health.give_way_count.cast_signed());
     // The cause comes last, so that a reader that sees it also sees its duration.

@@ -1,6 +1,6 @@
 //! Does the I/O for the rules by which leadership follows progress.
 
-use consensus::{Extension, Observation};
+use consensus::{Input, Observation};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::progress::{ProgressReport, StallCause};
 use wire::message::Message as _;
@@ -40,7 +40,7 @@ impl Feature for ProgressWatch {
 
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
         let Ok(report) = ProgressReport::decode(bytes) else { return };
-        member.core.handle_extension(now, Extension::Progress(report));
+        member.core.handle(now, Input::Progress(report));
     }
 
     /// Tells the core how far services and driver are, and sends its reports.
@@ -51,7 +51,7 @@ impl Feature for ProgressWatch {
         self.next_observation = now.mono + OBSERVATION_INTERVAL;
         let observation = self.observe(member, now);
         let Member { core, peers, settings, errors, .. } = member;
-        core.handle_extension(now, Extension::Observation(&observation));
+        core.handle(now, Input::Observation(&observation));
         let sent = core.drain_progress_reports(|to, report| {
             let report = ProgressReport { cluster_id: settings.cluster_id, ..report };
             peers.send_to(to, |buffer| report.encode(buffer));
@@ -79,7 +79,7 @@ impl ProgressWatch {
         observation.received_position =
             log.leader_image().and_then(|it| self.driver.received_position(handle, it));
         observation.is_out_of_memory = self.driver.is_out_of_memory(handle, now.mono);
-        if core.status().is_leading() {
+        if core.status().is_leading {
             let images = clients.ingress.session_images();
             observation.ingress_gap = self.ingress_gaps.duration(handle, images, now.mono);
             observation.is_log_blocked =

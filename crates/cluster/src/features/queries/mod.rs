@@ -13,7 +13,7 @@ mod sessions;
 pub(crate) mod standby;
 
 use client::{AddError, ExclusivePublication, Handle, OfferError, Resource};
-use consensus::{Consensus, Extension};
+use consensus::{Consensus, Input};
 use runtime::identity::Identity;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::feed::{FeedSources, encoded};
@@ -86,7 +86,7 @@ impl Feature for Queries {
 
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
         let Ok(Some(message)) = MemberRead::decode(bytes) else { return };
-        member.core.handle_extension(now, Extension::Read(message));
+        member.core.handle(now, Input::Read(message));
     }
 
     fn on_full_pass(&mut self, member: &mut Member, _: Now) -> Result<Work, Halt> {
@@ -100,9 +100,8 @@ impl Feature for Queries {
 
     #[inline]
     fn before_tick(&mut self, member: &mut Member, is_full_pass: bool, now: Now) -> Work {
-        let is_idle = self.sessions.is_empty()
-            && self.services.is_empty()
-            && !member.core.status().has_reads();
+        let is_idle =
+            self.sessions.is_empty() && self.services.is_empty() && !member.core.status().has_reads;
         if is_idle { Work::NONE } else { self.serve(member, is_full_pass, now) }
     }
 }
@@ -187,16 +186,16 @@ impl Queries {
         let Self { sessions, services, counts, state_differs } = self;
         *state_differs = facts.is_outvoted;
         if services.is_empty() {
-            core.handle_extension(now, Extension::QueriesEnded);
+            core.handle(now, Input::QueriesEnded);
         }
         let mut messages = 0;
         let due = core.drain_read_messages(now, |to, message| {
             peers.send_to(to, |buffer| message.encode(buffer));
             messages += 1;
         });
-        let are_running = services::are_running(core.status().module_state());
+        let are_running = services::are_running(core.status().module_state);
         let position = |ticket| core.status().read_position(ticket);
-        sessions.set_leading(core.status().is_leading());
+        sessions.set_leading(core.status().is_leading);
         let on_answer = |answer: &ServiceAnswer<'_>| {
             let (status, reason) = (AnswerStatus::Unavailable, STATE_DIFFERS);
             let refusal = failure_answer(answer.session_id, answer.query_id, status, reason);

@@ -295,12 +295,12 @@ mod tests {
         let mut services = QueryServices::new(&handle, &config.check().unwrap(), &config.channels);
         let stream_id = query_stream(config.channels.service_stream_id, 0);
         let mut container = had_container.then(|| handle.add_subscription("aeron:ipc", stream_id));
-        let (mut read_index, mut status) = (consensus::ReadIndex::new(1), None);
+        let (alone, empty) = (config.check().unwrap().consensus, consensus::Recovery::empty());
+        let mut core = consensus::Consensus::new(alone, &empty, 1, world.now(host));
+        let mut status = None;
         let request = QueryRequest { session_id: 1, query_id: 1, service_id: 0, payload: b"" };
         let sender = (&b""[..], QueryDetails { time: 0, is_operator: false });
-        services
-            .enqueue(&request, sender, Some(read_index.take_ticket()), world.now(host))
-            .unwrap();
+        services.enqueue(&request, sender, Some(core.admit_query()), world.now(host)).unwrap();
         for pass in 0..200 {
             container.take_if(|_| pass == 15);
             let (now, state) = (world.now(host), (&|_| None, are_running));

@@ -86,7 +86,7 @@ impl Asker {
             return attempt.exclude(sender, !piece.is_starting);
         }
         let (((position, _), offset), id) = (attempt.rest, attempt.subject.recording_id());
-        let claim = parts.core.and_then(|core| core.piece_claim(position));
+        let claim = parts.core.and_then(|core| core.status().piece_claim(position));
         let end = may_take(LeadershipTermId(piece.leadership_term_id), claim);
         let (bytes, origin) = match (attempt.subject, attempt.request.zip(end)) {
             (Subject::Snapshot(_), _) => (piece.bytes, PieceOrigin::OtherStream),
@@ -179,7 +179,7 @@ impl Asker {
                 (Some(request(term, position.0, service_id)), None)
             }
             Subject::Log(_) => {
-                let claim = parts.core.and_then(|core| core.piece_claim(position));
+                let claim = parts.core.and_then(|core| core.status().piece_claim(position));
                 let seed = parts.log.and_then(|log| seed::frame_at(log, position, cluster_id));
                 (claim.map(|claim| request(claim.term, OF_LOG, -1)), seed)
             }

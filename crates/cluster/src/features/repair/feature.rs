@@ -3,7 +3,7 @@
 
 use archive_client::Request;
 use consensus::repair::Hole;
-use consensus::{ElectionState, MemberId, PeerMessage};
+use consensus::{ElectionState, Input, MemberId, PeerMessage};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::repair::{CoveredHole, Piece, PieceRequest};
 use wire::message::Message as _;
@@ -71,7 +71,7 @@ impl Feature for RepairFeature {
     }
 
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
-        let is_electing = member.core.status().election_state() != ElectionState::Closed;
+        let is_electing = member.core.status().election_state != ElectionState::Closed;
         let work = self.repair.step(&mut parts(member), is_electing, now);
         self.note_lost_files(member, now);
         let lost = member.services.files.tables.lost.iter().copied();
@@ -104,7 +104,7 @@ impl RepairFeature {
     /// Returns false while the core must not learn that the hole at the end of the log is closed,
     /// because it does not know yet where the log ends.
     fn settle_log_end(&mut self, Member { core, log, .. }: &mut Member, now: Now) -> bool {
-        let (Some(id), end) = (log.recording_id(), core.status().append_position()) else {
+        let (Some(id), end) = (log.recording_id(), core.status().append_position) else {
             return true;
         };
         let last_hole = self.repair.survey.get(id).and_then(|damage| damage.holes.last());
@@ -119,7 +119,7 @@ impl RepairFeature {
                 Some(result) => {
                     if let Some(stop) = result.ok().flatten().filter(|&stop| stop != end) {
                         log.correct_stop_position(stop);
-                        core.on_repaired_end(now, stop);
+                        core.handle(now, Input::RepairedEnd(stop));
                     }
                     LogEnd::Exact
                 }
@@ -132,13 +132,14 @@ impl RepairFeature {
         let damage = log.recording_id().and_then(|id| self.repair.survey.get(id));
         // A member that waits anyway also waits for the search. Otherwise each further hole would
         // end another replay.
-        let unsearched =
-            damage.and_then(|it| it.unsearched).filter(|_| core.needed_hole().is_some());
+        let unsearched = damage
+            .and_then(|it| it.unsearched)
+            .filter(|_| core.status().repair().needed_hole.is_some());
         let ranges = damage.iter().flat_map(|it| it.holes.iter().copied()).chain(unsearched);
         let holes = ranges.map(|(from, to)| Hole::new(from, to));
         if !holes.clone().eq(self.holes.iter().copied()) {
             self.holes = holes.collect();
-            core.set_holes(now, &self.holes);
+            core.handle(now, Input::Holes(&self.holes));
         }
     }
 
@@ -180,7 +181,9 @@ impl RepairFeature {
     fn watch_leader(&mut self, Member { core, errors, .. }: &mut Member, now: Now) {
         let known = self.awaited;
         self.awaited = core
-            .awaited_leader()
+            .status()
+            .repair()
+            .awaited_leader
             .map(|leader| known.filter(|&(id, _)| id == leader).unwrap_or((leader, now.mono)));
         let Some((leader, since)) = self.awaited else { return };
         let answered = self.repair.asker.last_answer_of(leader);
@@ -188,7 +191,7 @@ impl RepairFeature {
             && answered.is_none_or(|at| now.mono >= at + ANSWER_VALIDITY)
         {
             errors.report(LeaderGivesNoPieces(leader.0));
-            core.give_up_hole(now);
+            core.handle(now, Input::GiveUpHole);
             self.awaited = None;
         }
     }
@@ -212,10 +215,10 @@ impl RepairFeature {
     /// or one in the part that it has yet to copy.
     fn wanted_snapshot(&self, Member { core, .. }: &Member, now: Now) -> Option<Position> {
         let holes = self.repair.asker.failures.in_log(now.mono);
-        let needed = core.needed_hole().map(|hole| hole.to);
+        let needed = core.status().repair().needed_hole.map(|hole| hole.to);
         let own = holes.filter(|&(end, snapshot)| needed == Some(end) && end <= snapshot);
         let (end, until) = self.covered;
-        let of_others = (now.mono < until && core.status().append_position() < end).then_some(end);
+        let of_others = (now.mono < until && core.status().append_position < end).then_some(end);
         own.map(|(end, _)| end).max().max(of_others)
     }
 }

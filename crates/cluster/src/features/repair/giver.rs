@@ -46,7 +46,8 @@ impl Giver {
         self.readings.retain(|Reading { request, claim, read }| {
             let Some(result) = parts.archive.take(*read) else { return true };
             let term = LeadershipTermId(request.leadership_term_id);
-            let after = parts.core.and_then(|core| core.piece_claim(Position(request.position)));
+            let after =
+                parts.core.and_then(|core| core.status().piece_claim(Position(request.position)));
             // Without an answer the other member asks again, or learns that this one cannot help.
             let end = claim.map_or(Some(Position(i64::MAX)), |_| may_give(term, *claim, after));
             if let (Ok(bytes), Some(end)) = (result, end) {
@@ -62,7 +63,7 @@ impl Giver {
 fn locate(parts: &Parts<'_>, request: &PieceRequest) -> Option<(RecordingId, Option<PieceClaim>)> {
     let term = LeadershipTermId(request.leadership_term_id);
     if request.snapshot_position == OF_LOG {
-        let claim = parts.core?.piece_claim(Position(request.position));
+        let claim = parts.core?.status().piece_claim(Position(request.position));
         return may_give(term, claim, claim)
             .and(Some((parts.recording_log.recording_id()?, claim)));
     }

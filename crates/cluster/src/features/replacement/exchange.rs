@@ -3,7 +3,7 @@
 
 use std::io;
 
-use consensus::Extension;
+use consensus::Input;
 use runtime::{Halt, Now, Ports, Work};
 
 use super::{Action, Replacements};
@@ -151,7 +151,7 @@ impl Feature for ReplacementExchange {
         if self.advance(peers, (settings, &config.channels), errors, now).map_err(Halt::Failed)? {
             let endpoints = &settings.consensus.ingress_endpoints;
             log.set_members(&settings.members);
-            core.handle_extension(now, Extension::IngressEndpoints(endpoints));
+            core.handle(now, Input::IngressEndpoints(endpoints));
             clients.egress.set_ingress_endpoints(endpoints);
         }
         Ok(Work::NONE)

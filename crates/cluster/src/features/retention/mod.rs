@@ -137,7 +137,7 @@ impl Feature for Retention {
             (self.config, self.takes_defaults) = (it, true);
         }
         if member.config.follows_logged_keep() && member.services.rules().is_some() {
-            let logged = member.core.status().fingerprints().logged_keep_snapshots();
+            let logged = member.core.status().fingerprints.logged_keep_snapshots();
             self.config.keep = if logged == 0 { 0 } else { logged.max(self.config.default_keep) };
             member.counters.set(LOGGED_KEEP, self.config.keep.into());
         }
@@ -200,17 +200,17 @@ impl Retention {
     fn update_toggle(&mut self, member: &mut Member) -> bool {
         let core = &member.core;
         let toggle = member.counters.get(FOLLOWER_TOGGLE);
-        let elections = core.status().counters().elections;
+        let elections = core.status().counters.elections;
         if std::mem::replace(&mut self.elections, elections) != elections {
             self.schedule = Schedule::default();
         }
-        if !core.status().is_leading() {
+        if !core.status().is_leading {
             member.counters.set(FOLLOWER_RESULT, 0);
             member.counters.set(FOLLOWER_TOGGLE, TOGGLE_INACTIVE);
         } else if toggle != TOGGLE_NEUTRAL && toggle != TOGGLE_REQUESTED {
             member.counters.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL);
         }
-        core.status().is_leading() && toggle == TOGGLE_REQUESTED
+        core.status().is_leading && toggle == TOGGLE_REQUESTED
     }
 
     fn step(
@@ -230,7 +230,7 @@ impl Retention {
             member.peers.send_to_all(|buffer| status.encode(member.settings.cluster_id, buffer));
             self.send_defaults(member);
         }
-        if member.core.status().is_leading() {
+        if member.core.status().is_leading {
             self.schedule_snapshot(member, &own, is_requested, now);
         }
         self.remove(member, &own, now)?;
@@ -246,7 +246,7 @@ impl Retention {
         }
         member
             .counters
-            .set(TAKEN_ALONE, member.core.status().snapshots_taken_alone().cast_signed());
+            .set(TAKEN_ALONE, member.core.status().counters.snapshots_alone.cast_signed());
     }
 
     /// How many of the newest snapshots stay in any case; 0 if all do.
@@ -270,19 +270,19 @@ impl Retention {
     fn own_status(&self, member: &Member, wants_status: bool) -> Status {
         let core = &member.core;
         let term_base =
-            |set: &SnapshotSet| core.status().terms().base_of(set.term).unwrap_or(Position(0));
-        let is_durable = core.status().is_persisted() && member.persister.is_idle();
+            |set: &SnapshotSet| core.status().terms.base_of(set.term).unwrap_or(Position(0));
+        let is_durable = core.status().is_persisted && member.persister.is_idle();
         let differs_from_leader =
-            core.status().leader().is_some_and(|leader| member.facts.differs_from(leader));
+            core.status().leader.is_some_and(|leader| member.facts.differs_from(leader));
         Status {
             member: member.settings.own.id,
-            term: is_active(core).then(|| core.status().leadership_term_id()),
-            applied: core.status().log_position(),
-            recorded: core.status().append_position(),
+            term: is_active(core).then(|| core.status().leadership_term_id),
+            applied: core.status().log_position,
+            recorded: core.status().append_position,
             newest: self.snapshots.first().map(|set| (set.clone(), term_base(set))),
             wants_status,
-            can_take_snapshot: core.status().can_snapshot_alone() && !differs_from_leader,
-            is_taking_snapshot: core.status().is_taking_snapshot() || !is_durable,
+            can_take_snapshot: core.status().snapshots().can_take_alone && !differs_from_leader,
+            is_taking_snapshot: core.status().snapshots().is_under_way || !is_durable,
             // During an election the flag would mean that this member joins from a snapshot.
             is_copying: self.copier.is_copying() && is_active(core),
         }
@@ -298,11 +298,11 @@ impl Retention {
     ) {
         let (core, consensus) = (&mut member.core, &member.settings.consensus);
         let mut followers =
-            self.statuses.active_in_term(core.status().leadership_term_id(), now.mono);
+            self.statuses.active_in_term(core.status().leadership_term_id, now.mono);
         followers.retain(|it| consensus.members.contains(&it.member));
         let in_nanos = |time: i64| Nanos(time.saturating_mul(consensus.time_unit.in_nanos()));
         let snapshots = followers.iter().copied().chain([own]).filter_map(|it| it.newest.as_ref());
-        let result_by_all = core.status().snapshot_result().cloned();
+        let result_by_all = core.status().snapshots().result.cloned();
         let leader_state = LeaderState {
             now: now.mono,
             log_time: in_nanos(core.status().log_time(now)),
@@ -311,24 +311,24 @@ impl Retention {
             followers: &followers,
             member_count: consensus.members.len(),
             quorum: consensus.quorum(),
-            accepts_requests: core.status().toggle() == Toggle::Neutral
-                && core.status().module_state() == ModuleState::Active
+            accepts_requests: core.status().toggle == Toggle::Neutral
+                && core.status().module_state == ModuleState::Active
                 && now.mono >= member.facts.next_snapshot_at,
             is_requested,
-            request_position: core.status().follower_snapshot_position(),
+            request_position: core.status().snapshots().follower_position,
             result_by_all: result_by_all.as_ref(),
         };
         // An operator who asks during a default snapshot gets one of their own, which is kept.
         let is_default = self.takes_defaults && !self.schedule.is_for_operator;
         if let Some(at) = self.schedule.requested_position(&leader_state).filter(|_| is_default) {
-            let item = (at, core.status().leadership_term_id());
+            let item = (at, core.status().leadership_term_id);
             let own = || member.persister.recording_log().snapshots();
             self.defaults.extend([item].into_iter(), own);
         }
         match self.schedule.step(&self.config, &leader_state) {
             Some(Decision::AskFollower(follower)) => {
-                let is_asked = core.request_follower_snapshot(follower);
-                if !is_asked {
+                core.handle(now, Input::FollowerSnapshotRequest(follower));
+                if !core.status().snapshots().is_request_queued {
                     self.schedule.on_follower_failed(follower, &leader_state);
                 }
             }
@@ -369,7 +369,7 @@ impl Retention {
             keep: self.keep(),
             other_snapshots: &other_snapshots,
             quorum: consensus.quorum(),
-            committed: member.core.status().commit_position(),
+            committed: member.core.status().commit_position,
         };
         // Only tests switch this rule off.
         let allowed = purge.limits(if consensus.rules.purge_within_quorum {
@@ -418,13 +418,13 @@ impl Retention {
         });
         others.retain(|it| !member.facts.differs_from(it.member));
         let (own_snapshot, committed) =
-            (own.snapshot_position(), member.core.status().commit_position());
+            (own.snapshot_position(), member.core.status().commit_position);
         let log_start = Position(member.counters.get(LOG_START));
         let is_usable = |original: &SnapshotSet, newest_at_source: Option<&SnapshotSet>| {
             CopiedSnapshot { original, newest_at_source, own_snapshot, log_start, committed }
                 .is_usable(storage_rules())
         };
-        let choice = (|set: &SnapshotSet| is_usable(set, None), member.core.status().leader());
+        let choice = (|set: &SnapshotSet| is_usable(set, None), member.core.status().leader);
         if let Some(source) = self.copier.choose(own, &others, choice, now.mono) {
             self.copier.begin(
                 source,
@@ -477,5 +477,5 @@ impl Retention {
 
 /// Whether this member has completed its election, and has no lost part of the log to recover.
 fn is_active(core: &Consensus) -> bool {
-    core.status().election_state() == ElectionState::Closed && core.status().loss().is_none()
+    core.status().election_state == ElectionState::Closed && core.status().loss.is_none()
 }

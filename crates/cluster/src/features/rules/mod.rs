@@ -148,7 +148,7 @@ impl Feature for Rules {
             self.show(member, now.mono);
         }
         let status = member.core.status();
-        let (elections, is_leading) = (status.counters().elections, status.is_leading());
+        let (elections, is_leading) = (status.counters.elections, status.is_leading);
         if !is_leading || self.term.elections != elections {
             std::mem::replace(&mut self.term, Term { elections, ..Term::default() })
                 .end(member, now);
@@ -239,11 +239,11 @@ impl Rules {
             () if wanted == rules => return Ok(0),
             () if self.term.switch.is_some() => {}
             () if wanted < rules => return Err(SwitchError::Backwards),
-            () if !member.core.status().is_leading() => return Err(SwitchError::NotLeader),
+            () if !member.core.status().is_leading => return Err(SwitchError::NotLeader),
             () if !member.is_steady() || rules == 0 => return Err(SwitchError::Busy),
             () => {}
         }
-        let (own_id, position) = (member.settings.own.id.0, member.core.status().log_position().0);
+        let (own_id, position) = (member.settings.own.id.0, member.core.status().log_position.0);
         let mut ids: Vec<_> = member.settings.members.iter().map(|it| it.id.0).collect();
         for &id in ids.iter().filter(|_| self.term.switch.is_none_or(Switch::is_rehearsing)) {
             match self.newest_of(id, now.mono) {
@@ -285,7 +285,7 @@ impl Term {
     fn propose(&mut self, member: &mut Member, signal: Signal, now: Now) {
         let correlation_id = CorrelationId(signal.id());
         self.proposed.insert(correlation_id);
-        let asked_at = Some(member.core.status().log_position());
+        let asked_at = Some(member.core.status().log_position);
         let timer = ServiceInput::ScheduleTimer { correlation_id, deadline: 0, asked_at };
         member.core.handle(now, Input::Service(timer));
     }
@@ -352,7 +352,7 @@ impl Term {
             _ if value != Limit::DEFAULT && !limits::is_allowed(limit, value) => {
                 return Err(LimitError::Invalid);
             }
-            _ if !status.is_leading() => return Err(LimitError::NotLeader),
+            _ if !status.is_leading => return Err(LimitError::NotLeader),
             None if !member.is_steady() => return Err(LimitError::Busy),
             // The constant of this program is on its way, and has to precede the value.
             _ if state.logged_constant != Some(state.constant) => {}
@@ -362,10 +362,10 @@ impl Term {
                 self.propose(member, Signal::SetLimit(limit, logged), now);
             }
             Some(LimitChange::Proposed) if status.next_timer() != Some(0) => {
-                self.limit_change = Some(LimitChange::Appended(status.log_position()));
+                self.limit_change = Some(LimitChange::Appended(status.log_position));
             }
             Some(LimitChange::Appended(end))
-                if status.commit_position() >= end && state.value == result =>
+                if status.commit_position >= end && state.value == result =>
             {
                 return Ok(0);
             }

@@ -116,27 +116,24 @@ impl Join {
         let progress = &self.progress;
         progress.phase == JoinPhase::Restarting
             && progress.are_counters_ready()
-            && member.core.status().is_persisted()
-            && member.core.status().halted().is_none()
+            && member.core.status().is_persisted
+            && member.core.status().halted.is_none()
     }
 
     fn begin_fetch_if_stalled(&mut self, member: &mut Member, now: Now) {
         let Member { core, log, facts, .. } = member;
-        if self.decide_replication(log, core.status().log_position(), now)
+        if self.decide_replication(log, core.status().log_position, now)
             == ReplicationVerdict::Restart
         {
             self.progress.phase = JoinPhase::Restarting;
             return;
         }
-        let end = if log.recording_id().is_some() {
-            core.status().append_position()
-        } else {
-            Position(0)
-        };
+        let end =
+            if log.recording_id().is_some() { core.status().append_position } else { Position(0) };
         let since = self.log_end.filter(|&(known, _)| known == end).map_or(now.mono, |it| it.1);
         self.log_end = Some((end, since));
-        let awaits_check = is_empty(log)
-            && core.status().election_state() == ElectionState::FollowerLogReplication;
+        let awaits_check =
+            is_empty(log) && core.status().election_state == ElectionState::FollowerLogReplication;
         if now.mono < self.next_fetch || !awaits_check && now.mono < since + STALL_TIME {
             return;
         }
@@ -146,7 +143,7 @@ impl Join {
             let own =
                 log.archive_and_recording().1.filter(|_| wanted.is_some_and(|it| it <= end))?;
             let own = Recording { stop_position: Some(end), ..own.clone() };
-            Some(Guide::OwnLog(Box::new(own), core.status().terms().records().to_vec()))
+            Some(Guide::OwnLog(Box::new(own), core.status().terms.records().to_vec()))
         });
         let need = wanted.map_or(Need::IfPurged(Some(end)), Need::Covering);
         self.fetch = guide.map(|guide| Fetch::new(guide, need, self.failed_attempts));
@@ -162,7 +159,7 @@ impl Join {
                             (!self.is_enabled).then_some("coracle.cluster.join.from.snapshot=false")
                         }
                     };
-                    let log_term = member.core.status().terms().last();
+                    let log_term = member.core.status().terms.last();
                     self.later = Some(LaterSnapshot::new(wanted, log_term, obstacle, now));
                 }
                 (Ok(Some(LaterSnapshotMessage::SnapshotTried(it))), Some(later)) => {
@@ -252,8 +249,8 @@ impl Feature for Join {
     }
 
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
-        let is_electing = member.core.status().election_state() != ElectionState::Closed;
-        let is_started = member.core.status().module_state() != ModuleState::Init;
+        let is_electing = member.core.status().election_state != ElectionState::Closed;
+        let is_started = member.core.status().module_state != ModuleState::Init;
         self.receive_from_services(member, now);
         self.advance_later(member, now);
         let wants_restart = member.facts.is_load_hopeless || member.services.wants_reload;
@@ -264,7 +261,7 @@ impl Feature for Join {
             self.is_enabled && self.later.is_none() && self.progress.phase != JoinPhase::Restarting;
         if self.fetch.is_some() {
             self.advance_fetch(member, is_electing, now);
-        } else if is_electing && member.core.status().counters().elections > 0 && may_fetch {
+        } else if is_electing && member.core.status().counters.elections > 0 && may_fetch {
             self.begin_fetch_if_stalled(member, now);
         } else {
             (self.leader, self.log_end) = (None, None);

@@ -45,14 +45,14 @@ impl Feature for Statistics {
         counters.set(LATENCY_SUM, self.latency.sum.0);
         counters.set(LATENCY_COUNT, self.latency.count);
         counters.set(LATENCY_PEAK, self.latency.peak(now.mono).0);
-        counters.set(OVER_LIMIT, core.status().sessions_over_limit().cast_signed());
+        counters.set(OVER_LIMIT, core.status().counters.sessions_over_limit.cast_signed());
         Ok(Work::NONE)
     }
 
     fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
         let status = member.core.status();
-        if status.is_leading() {
-            self.latency.on_positions(status.log_position(), status.commit_position(), now.mono);
+        if status.is_leading {
+            self.latency.on_positions(status.log_position, status.commit_position, now.mono);
         } else {
             self.latency.measured = None;
         }

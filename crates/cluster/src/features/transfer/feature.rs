@@ -1,7 +1,7 @@
 //! Does the I/O for transfers of leadership, including the transfer that precedes an orderly
 //! shutdown of the leader.
 
-use consensus::{ClientNotice, ElectionState, Extension};
+use consensus::{ElectionState, Input};
 use runtime::event_log::codes::cluster as codes;
 use runtime::{Halt, Now, Work};
 use wire::cluster::transfer::{HandOver, MemberTransfer, ReadinessQuery, ReadinessReport};
@@ -25,7 +25,7 @@ pub(crate) struct Transfer;
 impl Transfer {
     pub(crate) fn new(member: &mut Member, now: Now) -> Self {
         let diverts = member.config.channels.diverts_clients;
-        member.core.handle_extension(now, Extension::DivertsClients(diverts));
+        member.core.handle(now, Input::DivertsClients(diverts));
         member.counters.set(CONTROL, 0);
         Self
     }
@@ -42,21 +42,21 @@ impl Feature for Transfer {
     fn on_message(&mut self, member: &mut Member, bytes: &[u8], now: Now) {
         let Ok(Some(message)) = MemberTransfer::decode(bytes) else { return };
         report_service_position(member, now);
-        member.core.handle_extension(now, Extension::Transfer(message));
+        member.core.handle(now, Input::Transfer(message));
     }
 
     /// Passes an operator's request to the core, and its result back.
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
-        let Member { core, counters, events, .. } = member;
-        counters.set(COUNT, core.status().transfer_count().cast_signed());
-        if let Some(result) = core.take_transfer_result() {
+        let Member { core, counters, events, facts, .. } = member;
+        counters.set(COUNT, core.status().counters.transfers.cast_signed());
+        if let Some(result) = facts.transfer_result.take() {
             counters.set(CONTROL, encode_result(result));
             events.log(codes::STATE_CHANGE, || match result {
                 Ok(leader) => format!("leadership is transferred to member {}", leader.0),
                 Err(error) => format!("leadership is not transferred: {error}"),
             });
         } else if let request @ 1.. = counters.get(CONTROL) {
-            core.handle_extension(now, Extension::TransferRequest(decode_request(request)));
+            core.handle(now, Input::TransferRequest(decode_request(request)));
         }
         Ok(Work::NONE)
     }
@@ -68,18 +68,9 @@ impl Feature for Transfer {
         Work::NONE
     }
 
-    /// Sends the core's messages to other members and its notices to clients.
+    #[inline]
     fn after_actions(&mut self, member: &mut Member, _: Now) -> Work {
-        let Member { core, peers, clients, settings, .. } = member;
-        let messages =
-            core.drain_transfer_messages(|to, message| peers.send_to(to, |it| message.encode(it)));
-        let notices = core.drain_transfer_notices(|session, notice| {
-            if matches!(notice, ClientNotice::Divert(_)) {
-                clients.ingress.expect_new_image(session);
-            }
-            clients.egress.send_notice(session, notice, settings)
-        });
-        Work::done(messages + notices).due(core.status().transfer_due())
+        Work::NONE.due(member.core.status().transfer().due)
     }
 }
 
@@ -87,20 +78,20 @@ impl Feature for Transfer {
 /// would hand over with a longer log than it has committed.
 #[inline]
 fn report_padding(member: &mut Member, now: Now) {
-    if member.core.status().is_transferring()
+    if member.core.status().transfer().is_under_way
         && let Some(publisher) = member.log.publisher()
     {
-        member.core.handle_extension(now, Extension::Padded(publisher.publication().position()));
+        member.core.handle(now, Input::Padded(publisher.publication().position()));
     }
 }
 
 #[inline]
 fn report_service_position(member: &mut Member, now: Now) {
     let status = member.core.status();
-    if status.needs_service_position() && status.election_state() == ElectionState::Closed {
+    if status.transfer().needs_service_position && status.election_state == ElectionState::Closed {
         // If the services have no position counters, only the module's own position counts.
-        let own = status.log_position();
+        let own = status.log_position;
         let position = member.service_position(now).unwrap_or(own);
-        member.core.handle_extension(now, Extension::ServicePosition(position));
+        member.core.handle(now, Input::ServicePosition(position));
     }
 }

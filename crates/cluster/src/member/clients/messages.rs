@@ -2,8 +2,8 @@
 //! the core ([`Consensus`]).
 
 use consensus::{
-    Admit, ClusterSessionId, Consensus, Extension, Ingress as Request, Input, LeadershipTermId,
-    Outcome, PRINCIPAL_BYTES_MAX, SessionHeader,
+    Admit, ClusterSessionId, Consensus, Ingress as Request, Input, LeadershipTermId, Outcome,
+    PRINCIPAL_BYTES_MAX, SessionHeader, SessionStatus,
 };
 use runtime::identity::{Identity, Role, is_confined_to};
 use runtime::{Halt, Now};
@@ -91,7 +91,7 @@ impl IngressHandler for ClientMessageHandler<'_> {
     fn on_transfer_ack(&mut self, ack: &TransferAck) {
         self.end_run();
         if self.may_use(ClusterSessionId(ack.cluster_session_id)) {
-            self.core.handle_extension(self.now, Extension::TransferAck(*ack));
+            self.core.handle(self.now, Input::TransferAck(*ack));
         }
     }
 
@@ -199,8 +199,9 @@ impl ClientMessageHandler<'_> {
     /// Whether the sender may speak for a session. The core deals with unknown sessions.
     #[inline]
     fn may_use(&mut self, session: ClusterSessionId) -> bool {
-        let channel = self.has_key.then(|| self.core.status().response_channel(session)).flatten();
-        let is_allowed = channel.is_none_or(|it| is_confined_to(it, self.sender.as_ref()));
+        let known = if self.has_key { self.core.status().session(session) } else { None };
+        let is_allowed =
+            known.is_none_or(|it| is_confined_to(it.response_channel, self.sender.as_ref()));
         if !is_allowed {
             self.refuse_impostor();
         }
@@ -218,7 +219,9 @@ impl ClientMessageHandler<'_> {
 
     /// Whether a session may make an administrative request.
     fn authorise(&mut self, session: ClusterSessionId, request_type: i32) -> bool {
-        let Some(principal) = self.core.status().principal(session) else { return false };
+        let Some(SessionStatus { principal, .. }) = self.core.status().session(session) else {
+            return false;
+        };
         let refusal = match &self.sender {
             None if self.authenticator.is_authorised(request_type, principal) => return true,
             None => Event::RequestRefused,
@@ -246,7 +249,7 @@ impl ClientMessageHandler<'_> {
         let detail =
             format!("a message of {length} bytes exceeds the cluster's limit of {length_max}");
         self.end_run();
-        self.core.handle_extension(self.now, Extension::MessageRefused(session, &detail));
+        self.core.handle(self.now, Input::MessageRefused(session, &detail));
         self.errors.report(Event::LongMessage(session.0, detail));
     }
 
@@ -282,15 +285,14 @@ impl ClientMessageHandler<'_> {
                 let refined =
                     channels::with_term_length(&refined, term_length.max(term_length_min));
                 let refined = channels::with_elasticity(&refined, self.room.is_some());
-                let terms = Extension::SessionTerms {
+                let lack_of_room = self.room.and_then(|it| it.refusal(core.status().session_count));
+                let terms = Input::SessionTerms {
                     longest_message: length_max,
-                    lack_of_room: self
-                        .room
-                        .and_then(|it| it.refusal(core.status().session_count())),
+                    lack_of_room: lack_of_room.as_deref(),
                     allows_attachments: self.peers.is_some_and(Peers::all_allow_attachments),
                     allows_batches: self.peers.is_some_and(Peers::all_accept_batches),
                 };
-                core.handle_extension(now, terms);
+                core.handle(now, terms);
                 // Compares the newest session before and after the request, to find out whether the
                 // core has created one. It creates none if it refuses or redirects the client.
                 let before = core.status().newest_session();
@@ -315,7 +317,7 @@ impl ClientMessageHandler<'_> {
             Request::ChallengeResponse { session, .. } => {
                 core.handle(now, Input::Ingress(request));
                 // A challenge response contains no term, so the current term is used.
-                self.session_outcome(session, self.core.status().leadership_term_id())
+                self.session_outcome(session, self.core.status().leadership_term_id)
             }
         }
     }
@@ -327,8 +329,8 @@ impl ClientMessageHandler<'_> {
     /// of the new term, it replaces its ingress publication. That closes the old image, and the end
     /// of a linked image ends the session.
     fn session_outcome(&self, session: ClusterSessionId, term: LeadershipTermId) -> IngressOutcome {
-        let is_current = term == self.core.status().leadership_term_id();
-        let is_open = is_current && self.core.status().principal(session).is_some();
+        let is_current = term == self.core.status().leadership_term_id;
+        let is_open = is_current && self.core.status().session(session).is_some();
         if is_open { IngressOutcome::Of(session) } else { IngressOutcome::Done }
     }
 }

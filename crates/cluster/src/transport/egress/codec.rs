@@ -53,6 +53,7 @@ fn to_wire<'a>(
     Some(match action {
         ClientAction::Connect { .. }
         | ClientAction::Authenticate { .. }
+        | ClientAction::Notice(_)
         | ClientAction::Disconnect => return None,
         ClientAction::Challenge { correlation_id, challenge } => Egress::Challenge(Challenge {
             correlation_id: correlation_id.0,

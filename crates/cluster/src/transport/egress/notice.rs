@@ -38,7 +38,6 @@ impl Egress {
             ClientNotice::Recall(term) => {
                 encode_new_leader(session, term, &own.ingress, settings, buffer)
             }
-            _ => false,
         };
         if !is_encoded {
             return Outcome::Done;

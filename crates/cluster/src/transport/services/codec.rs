@@ -7,6 +7,7 @@ use runtime::Now;
 use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::Role;
 use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::retention::{CancelSnapshot, SnapshotCommand, TakeSnapshot};
 use wire::cluster::service::{
     ClusterMember as WireMember, ClusterMembersExtendedResponse, ClusterMembersResponse, JoinLog,
     ServiceTerminationPosition, ToModule, ToService, position_of,
@@ -87,13 +88,15 @@ pub struct LogSource<'a> {
     pub stream_id: i32,
 }
 
-/// Encodes an action into `buffer`, which is cleared first.
+/// Encodes an action into `buffer`, which is cleared first. `snapshot_rate` limits a snapshot that
+/// a follower takes alone, in bytes per second.
 ///
 /// # Errors
 /// The channel is too long.
 pub fn encode(
     action: &ServiceAction,
     log: LogSource<'_>,
+    snapshot_rate: i64,
     buffer: &mut Vec<u8>,
 ) -> Result<(), EncodeError> {
     let message: ToService<'_> = match *action {
@@ -111,6 +114,13 @@ pub fn encode(
         .into(),
         ServiceAction::Terminate { position, ack_required } => {
             ServiceTerminationPosition { log_position: position.0, ack_required }.into()
+        }
+        ServiceAction::TakeSnapshot(at) => {
+            let command = TakeSnapshot { log_position: at.0, rate: snapshot_rate };
+            return encode_command(&command.into(), buffer);
+        }
+        ServiceAction::CancelSnapshot(at) => {
+            return encode_command(&CancelSnapshot { log_position: at.0 }.into(), buffer);
         }
     };
     encode_into(&message, buffer)
@@ -130,7 +140,7 @@ pub fn encode_members(
     buffer: &mut Vec<u8>,
 ) -> Result<(), EncodeError> {
     let correlation_id = query.correlation_id;
-    let leader_member_id = core.status().leader().map_or(-1, |leader| leader.0);
+    let leader_member_id = core.status().leader.map_or(-1, |leader| leader.0);
     if !query.is_extended {
         let active = members::to_text(members);
         let message = ClusterMembersResponse {
@@ -158,9 +168,9 @@ pub fn encode_members(
 /// `time_of_last_append_ns` is the later of two times: when any report of `member` last arrived,
 /// and when the local member (`core`) last became leader. Unknown values are -1.
 fn with_last_report<'a>(member: &'a ClusterMember, core: &Consensus) -> WireMember<'a> {
-    let report = core.status().member_views().find(|(id, ..)| *id == member.id);
+    let report = core.status().member(member.id).filter(|it| it.is_voter);
     let (reported_log, last_report_at) =
-        report.map_or((None, None), |(_, view, time)| (view, time));
+        report.map_or((None, None), |it| (it.reported_log, it.reported_at));
     WireMember {
         leadership_term_id: reported_log.map_or(-1, |(term, _)| term.0),
         log_position: reported_log.map_or(-1, |(_, position)| position.0),
@@ -178,6 +188,12 @@ fn encode_into(message: &ToService<'_>, buffer: &mut Vec<u8>) -> Result<(), Enco
     buffer.clear();
     buffer.resize(message.encoded_length(), 0);
     message.encode(buffer).map(|_| ())
+}
+
+fn encode_command(command: &SnapshotCommand, buffer: &mut Vec<u8>) -> Result<(), EncodeError> {
+    buffer.clear();
+    buffer.resize(command.encoded_length(), 0);
+    command.encode(buffer).map(|_| ())
 }
 
 #[cfg(test)]
@@ -266,9 +282,9 @@ mod tests {
             is_startup: true,
             is_leader,
         };
-        encode(&action(None, true), log, &mut buffer).unwrap();
+        encode(&action(None, true), log, 0, &mut buffer).unwrap();
         assert_eq!(ToService::decode(&buffer), Ok(Some(join.into())));
-        encode(&action(Some(Position(128)), false), log, &mut buffer).unwrap();
+        encode(&action(Some(Position(128)), false), log, 0, &mut buffer).unwrap();
         (join.max_log_position, join.role) = (128, Role::Follower);
         assert_eq!(ToService::decode(&buffer), Ok(Some(join.into())));
     }
@@ -307,7 +323,7 @@ mod tests {
         let log = LogSource { member_id: 1, channel: "", stream_id: 100 };
         let action = ServiceAction::Terminate { position: Position(96), ack_required: false };
         let mut buffer = Vec::new();
-        encode(&action, log, &mut buffer).unwrap();
+        encode(&action, log, 0, &mut buffer).unwrap();
         let expected = ServiceTerminationPosition { log_position: 96, ack_required: false };
         assert_eq!(ToService::decode(&buffer), Ok(Some(expected.into())));
     }

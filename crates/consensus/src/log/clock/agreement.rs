@@ -20,7 +20,6 @@ const ERROR_MIN: i64 = 1_000_000_000;
 
 /// What the other members' clocks say about that of this member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ClockVerdict {
     /// The clocks of no quorum are heard.
     #[default]

@@ -7,13 +7,13 @@ use wire::time::{Nanos, Now};
 
 use super::agreement::{Agreement, ClockVerdict, REPORT_LIFETIME, Situation};
 use super::wall_offset;
+use crate::Consensus;
 use crate::context::Context;
 use crate::fingerprints::Intent;
 use crate::interface::action::Outcome;
 use crate::interface::id::MemberId;
 use crate::membership::member::Member;
 use crate::state::control::ModuleState;
-use crate::{Consensus, Status};
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_millis(200);
 /// A step of the wall clock by this many nanoseconds is reviewed and reported at once.
@@ -52,6 +52,17 @@ impl ClockWatch {
     /// Whether this member lets others stand first in an election.
     pub(crate) const fn is_wrong(&self) -> bool {
         matches!(self.verdict, ClockVerdict::Wrong(_))
+    }
+
+    /// The verdict, in which a fault counts only once it has lasted.
+    pub(crate) fn lasting_verdict(&self, now: Nanos) -> ClockVerdict {
+        let has_lasted = self.verdict_since + VERDICT_DELAY <= now;
+        match self.verdict {
+            ClockVerdict::Wrong(_) | ClockVerdict::Disputed(_) if !has_lasted => {
+                ClockVerdict::Unknown
+            }
+            verdict => verdict,
+        }
     }
 }
 
@@ -97,7 +108,6 @@ impl Context {
 impl Consensus {
     /// Returns the report for the other members, if it is due or `is_wanted`. The agent sets the
     /// cluster id.
-    #[doc(hidden)]
     pub fn poll_clock_report(&mut self, now: Now, is_wanted: bool) -> Option<ClockReport> {
         let ((last, due), offset) = (self.ctx.clocks.reported, wall_offset(now));
         if !is_wanted && now.mono < due && last.abs_diff(offset) < STEP_MIN {
@@ -117,7 +127,6 @@ impl Consensus {
 
     /// As the leader: sets the log's clock, and calls `append` first if services have to learn of
     /// that. Until the entry is in the log, the time of the log follows the monotonic clock.
-    #[doc(hidden)]
     pub fn announce_time(&mut self, now: Now, append: impl FnOnce(RunningTime) -> Outcome) -> bool {
         if !self.announces_time() {
             return false;
@@ -174,7 +183,7 @@ impl Consensus {
 
     fn hand_over_if_clock_is_wrong(&mut self) {
         let (ctx, now) = (&self.ctx, self.ctx.mono());
-        let is_wrong = matches!(self.status().clock_verdict(), ClockVerdict::Wrong(_));
+        let is_wrong = matches!(ctx.clocks.lasting_verdict(now), ClockVerdict::Wrong(_));
         if !is_wrong || !self.leads() || now < ctx.clocks.next_hand_over {
             return;
         }
@@ -184,26 +193,10 @@ impl Consensus {
         let successor = ctx.members.others().find(is_better);
         let is_free = ctx.config.appointed_leader.is_none()
             && ctx.control.state == ModuleState::Active
-            && !self.status().is_transferring();
+            && !self.transfers.is_under_way();
         if successor.is_some() && is_free {
             self.ctx.clocks.next_hand_over = now + HAND_OVER_INTERVAL;
             self.transfer_leadership(successor, self.ctx.now);
-        }
-    }
-}
-
-impl Status<'_> {
-    /// What the clocks of the other members say about that of this one. A fault counts once it has
-    /// lasted for two seconds.
-    #[must_use]
-    pub fn clock_verdict(self) -> ClockVerdict {
-        let ctx = &self.0.ctx;
-        let has_lasted = ctx.clocks.verdict_since + VERDICT_DELAY <= ctx.mono();
-        match ctx.clocks.verdict {
-            ClockVerdict::Wrong(_) | ClockVerdict::Disputed(_) if !has_lasted => {
-                ClockVerdict::Unknown
-            }
-            verdict => verdict,
         }
     }
 }

@@ -80,6 +80,10 @@ impl Bench {
         self.core.handle(at(self.ms), Input::Archive(input));
     }
 
+    pub fn introduce(&mut self, from: MemberId, introduction: &consensus::Introduction) {
+        self.core.handle(at(self.ms), Input::Introduction(from, introduction));
+    }
+
     /// Performs the queued peer actions, and returns them.
     pub fn peers(&mut self) -> Vec<PeerAction> {
         let mut all = Vec::new();
@@ -117,7 +121,7 @@ impl Bench {
         for member in [ONE, TWO] {
             actions.append(&mut self.receive(canvass(member, -1, 0)));
         }
-        if self.core.election_state() != ElectionState::CandidateBallot {
+        if self.core.status().election_state != ElectionState::CandidateBallot {
             // A member waits for at most 1 s before it requests votes, unless a ballot has failed.
             self.tick(1);
             self.tick(1_000);
@@ -133,7 +137,7 @@ impl Bench {
         for member in [ONE, TWO] {
             self.core.handle(at(self.ms), Input::Peer(vote(member, candidate_term)));
         }
-        assert_eq!(self.core.election_state(), ElectionState::LeaderLogReplication);
+        assert_eq!(self.core.status().election_state, ElectionState::LeaderLogReplication);
         candidate_term
     }
 
@@ -141,7 +145,7 @@ impl Bench {
     /// log that is committed up to the event of its term. Returns its term.
     pub fn lead(&mut self) -> LeadershipTermId {
         let led_term = self.win_election();
-        let position = self.core.append_position();
+        let position = self.core.status().append_position;
         self.peers();
         self.archive();
         self.on_archive(ArchiveInput::PublicationReady { session_id: 9 });
@@ -149,11 +153,11 @@ impl Bench {
         self.receive(append(ONE, led_term, position.0));
         self.tick(1);
         // The leader first replays the log of earlier terms to its services.
-        if self.core.log_position() < position {
-            let position = self.core.log_position();
+        if self.core.status().log_position < position {
+            let position = self.core.status().log_position;
             self.on_archive(ArchiveInput::ImageJoined { session_id: 5, position });
             self.tick(1);
-            self.core.handle(at(self.ms), Input::Consumed(self.core.append_position()));
+            self.core.handle(at(self.ms), Input::Consumed(self.core.status().append_position));
             self.tick(1);
         }
         let recording_id = RecordingId(3);
@@ -163,7 +167,7 @@ impl Bench {
         assert_eq!(self.log(), ["NewLeadershipTerm"]);
         self.receive(append(ONE, led_term, self.published));
         self.record_all();
-        assert_eq!(self.core.commit_position(), Position(self.published));
+        assert_eq!(self.core.status().commit_position, Position(self.published));
         led_term
     }
 
@@ -181,16 +185,16 @@ impl Bench {
         // The core first replays its own log to its services.
         let replay = self.archive();
         if replay.iter().any(|action| matches!(action, ArchiveAction::StartReplay { .. })) {
-            let position = self.core.log_position();
+            let position = self.core.status().log_position;
             self.on_archive(ArchiveInput::ImageJoined { session_id: 5, position });
             self.tick(1);
-            let read = self.core.append_position();
+            let read = self.core.status().append_position;
             self.core.handle(at(self.ms), Input::Consumed(read));
             self.tick(1);
             self.archive();
         }
         // Then it joins the leader's log, with a catch-up if it is behind.
-        let position = self.core.append_position();
+        let position = self.core.status().append_position;
         self.on_archive(ArchiveInput::CatchupReady);
         self.on_archive(ArchiveInput::ImageJoined { session_id: 6, position });
         let recording_id = RecordingId(0);
@@ -218,7 +222,7 @@ impl Bench {
         bench.tick(1);
         assert_eq!(bench.log(), ["NewLeadershipTerm"]);
         bench.record_all();
-        assert!(bench.core.is_leading());
+        assert!(bench.core.status().is_leading);
         bench
     }
 

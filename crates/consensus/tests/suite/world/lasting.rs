@@ -395,7 +395,9 @@ impl Run {
         let verdict = self.await_sound_members(end, "a sound member is kept out");
         // Under a sound leader, the member may still replay what it has missed, with all snapshots.
         let is_let_in = |it: &Node| {
-            it.core.as_ref().is_some_and(|it| it.election_state() == ElectionState::FollowerReplay)
+            it.core
+                .as_ref()
+                .is_some_and(|it| it.status().election_state == ElectionState::FollowerReplay)
         };
         match self.world.leader().filter(|it| !self.expected.sick.contains(it)) {
             Some(_)
@@ -412,7 +414,8 @@ impl Run {
     fn await_sound_members(&mut self, end: u64, violation: &str) -> Verdict {
         let target = self.world.check.committed.len() + 1;
         loop {
-            let is_sound = |core: &Consensus| core.health().condition == MemberCondition::Sound;
+            let is_sound =
+                |core: &Consensus| core.status().health().condition == MemberCondition::Sound;
             let is_done = self.world.nodes.iter().all(|node| {
                 self.expected.sick.contains(&node.index)
                     || node.executed() >= target
@@ -450,11 +453,11 @@ impl Run {
     }
 
     fn step(&mut self) -> Verdict {
-        let is_joining = |core: &Consensus| core.election_state() != ElectionState::Closed;
+        let is_joining = |core: &Consensus| core.status().election_state != ElectionState::Closed;
         let is_busy = self.clients.leader.is_none()
             || self.world.nodes.iter().any(|node| {
                 let Some(core) = node.core.as_deref() else { return false };
-                core.status().needs_service_position()
+                core.status().transfer().needs_service_position
                     || is_joining(core) && !self.expected.sick.contains(&node.index)
             });
         self.world.step += if is_busy { STRIDES.1 } else { STRIDES.0 };
@@ -475,7 +478,7 @@ impl Run {
     /// As the module does, serves the clients for as long as the last snapshot took.
     fn pause_after_snapshot(&mut self) {
         let leader = self.clients.leader.and_then(|(it, _)| self.world.nodes[it].core.as_ref());
-        if leader.is_some_and(|core| core.module_state() == ModuleState::Snapshot) {
+        if leader.is_some_and(|core| core.status().module_state == ModuleState::Snapshot) {
             let (now, began) =
                 (self.world.step, *self.snapshot_began.get_or_insert(self.world.step));
             self.next_snapshot = self.next_snapshot.max(now + (now - began).min(steps(20_000)));
@@ -485,10 +488,11 @@ impl Run {
     }
 
     fn request_snapshot(&mut self, leader: usize, follower: usize) {
+        let now = self.world.now();
         if self.are_snapshots_by_all {
             self.world.control(leader, Control::Snapshot);
         } else if let Some(core) = &mut self.world.nodes[leader].core {
-            core.request_follower_snapshot(MemberId(follower as i32));
+            core.handle(now, consensus::Input::FollowerSnapshotRequest(MemberId(follower as i32)));
         }
     }
 
@@ -539,7 +543,9 @@ impl Run {
             return Some("I-37: the leader has changed, though it was not at fault".into());
         }
         for cause in expected.false_causes {
-            if let Some((index, _)) = cores().find(|(_, core)| core.health().stall == *cause) {
+            if let Some((index, _)) =
+                cores().find(|(_, core)| core.status().health().stall == *cause)
+            {
                 return Some(format!("false alarm: member {index} reports {cause:?}"));
             }
         }

@@ -318,7 +318,7 @@ impl World {
     pub fn crash(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if let Some(core) = &node.core {
-            self.check.totals.add(&core.counters());
+            self.check.totals.add(&core.status().counters);
         }
         node.crash();
         let delay = if self.faults.is_harsh { 60 } else { 400 };
@@ -510,7 +510,7 @@ impl World {
     /// The active leader, if there is one. Of several, the one with the highest term.
     pub fn leader(&self) -> Option<usize> {
         let leads =
-            |node: &&Node| node.core.as_deref().is_some_and(consensus::Consensus::is_leading);
+            |node: &&Node| node.core.as_deref().is_some_and(|core| core.status().is_leading);
         self.nodes.iter().filter(leads).max_by_key(|node| node.term()).map(|node| node.index)
     }
 
@@ -548,8 +548,8 @@ impl World {
             let runs = |node: &&Node| node.restart_at != u64::MAX;
             let is_done = self.nodes.iter().filter(runs).all(|node| {
                 node.core.as_ref().is_some_and(|core| {
-                    core.commit_position().0 >= target as i64 * 32
-                        && core.election_state() == ElectionState::Closed
+                    core.status().commit_position.0 >= target as i64 * 32
+                        && core.status().election_state == ElectionState::Closed
                 })
             });
             if is_done {
@@ -639,7 +639,7 @@ fn run(mut world: World, seed: u64, corrupt_one_in: u64, steps: u64) -> (Check, 
     }
     for node in &world.nodes {
         if let Some(core) = &node.core {
-            world.check.totals.add(&core.counters());
+            world.check.totals.add(&core.status().counters);
         }
     }
     let violation = world.check.violation.take();

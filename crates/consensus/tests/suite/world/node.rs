@@ -298,7 +298,7 @@ impl Node {
     }
 
     pub fn term(&self) -> i64 {
-        self.core.as_ref().map_or(-1, |core| core.leadership_term_id().0)
+        self.core.as_ref().map_or(-1, |core| core.status().leadership_term_id.0)
     }
 
     pub fn describe(&self) -> String {
@@ -308,22 +308,22 @@ impl Node {
              halt {:?} service {} image {:?} completions {:?} state {:?} obstacle {:?} \
              stall {:?}",
             self.index,
-            core.election_state(),
-            core.role(),
-            core.leadership_term_id().0,
-            core.terms().last().0,
-            core.append_position().0,
-            core.log_position().0,
-            core.commit_position().0,
-            core.leader(),
+            core.status().election_state,
+            core.status().role,
+            core.status().leadership_term_id.0,
+            core.status().terms.last().0,
+            core.status().append_position.0,
+            core.status().log_position.0,
+            core.status().commit_position.0,
+            core.status().leader,
             self.disk.log.len() * 32,
-            core.halted(),
+            core.status().halted,
             self.service.position * 32,
             self.agent.image,
             self.agent.completions,
-            core.module_state(),
-            core.obstacle(),
-            core.health().stall,
+            core.status().module_state,
+            core.status().obstacle(),
+            core.status().health().stall,
         )
     }
 
@@ -387,8 +387,9 @@ impl World {
     }
 
     pub fn introduce(&mut self, index: usize, from: usize, introduction: &Introduction) {
+        let now = self.now();
         if let Some(core) = self.core(index) {
-            core.introduce(MemberId(from as i32), introduction);
+            core.handle(now, Input::Introduction(MemberId(from as i32), introduction));
         }
     }
 
@@ -406,9 +407,9 @@ impl World {
     fn feed(&mut self, index: usize, input: Input<'_>) {
         let now = self.now();
         let Some(core) = self.core(index) else { return };
-        let before = core.election_state();
+        let before = core.status().election_state;
         core.handle(now, input);
-        let after = core.election_state();
+        let after = core.status().election_state;
         if before != after {
             self.transitions.insert((before, after));
         }
@@ -561,15 +562,15 @@ impl World {
     fn read_log(&mut self, index: usize) {
         for _ in 0..200 {
             let Some(core) = &self.nodes[index].core else { return };
-            let at = core.log_position().0 as usize / 32;
-            if core.log_limit().0 as usize / 32 <= at {
+            let at = core.status().log_position.0 as usize / 32;
+            if core.status().log_limit().0 as usize / 32 <= at {
                 return;
             }
             if self.nodes[index].disk.corrupt_from.is_some_and(|from| from <= at) {
                 return;
             }
             // Only a replay reads from the disk.
-            if core.status().log_end().is_some() && self.nodes[index].disk.damaged.contains(&at) {
+            if core.status().log_end.is_some() && self.nodes[index].disk.damaged.contains(&at) {
                 let closed = ArchiveInput::ImageClosed { is_end_of_stream: true };
                 return self.feed(index, Input::Archive(closed));
             }
@@ -646,7 +647,7 @@ impl World {
         for _ in 0..self.dice.below(30) {
             let Some(core) = &self.nodes[index].core else { return };
             let at = self.nodes[index].service.position;
-            if core.commit_position().0 as usize / 32 <= at {
+            if core.status().commit_position.0 as usize / 32 <= at {
                 return;
             }
             let entry = self.nodes[index].entry(at, &self.streams);
@@ -703,6 +704,10 @@ impl World {
         let check = &mut self.check;
         let digest = &mut self.digest;
         core.drain_peers(|action| {
+            if let PeerAction::Transfer { to, message } = action {
+                process.transfers.push((*to, *message));
+                return Outcome::Done;
+            }
             digest.add(action);
             if count >= crash_after {
                 is_torn = true;
@@ -735,11 +740,12 @@ impl World {
                     }
                     sends.push((to.0 as usize, message.clone()));
                 }
+                PeerAction::Transfer { .. } => {}
             }
             Outcome::Done
         });
         let is_introducing = sends.iter().any(|(_, message)| message.is_introducing());
-        let introduction = is_introducing.then(|| core.introduction());
+        let introduction = is_introducing.then(|| core.status().introduction());
         self.nodes[index].core = Some(core);
         for (to, mut message) in sends {
             if let PeerMessage::CatchupPosition(m) = &mut message {
@@ -972,8 +978,8 @@ impl World {
     fn step_client(&mut self, index: usize) {
         let now = self.now();
         let Some(mut core) = self.nodes[index].core.take() else { return };
-        let term = core.leadership_term_id();
-        if core.is_leading() {
+        let term = core.status().leadership_term_id;
+        if core.status().is_leading {
             match self.nodes[index].session {
                 None if self.dice.one_in(20) => {
                     let correlation_id = CorrelationId(self.next_correlation);
@@ -1020,22 +1026,22 @@ impl World {
     /// Checks the invariants after a step of a node.
     fn check_invariants(&mut self, index: usize) {
         let Some(core) = &self.nodes[index].core else { return };
-        if let Some(halt) = core.halted() {
+        if let Some(halt) = core.status().halted {
             self.check.fail(format!("member {index} halted: {halt:?}"));
             return;
         }
         let disk = &self.nodes[index].disk;
         let is_sound =
-            || core.health().condition == wire::cluster::progress::MemberCondition::Sound;
+            || core.status().health().condition == wire::cluster::progress::MemberCondition::Sound;
         if disk.former.is_some() && !disk.is_in_membership() && is_sound() {
             self.check.fail(format!("I-57: member {index} is sound before its new disk counts"));
         }
         let log = &disk.log;
-        if core.role() == consensus::Role::Leader {
-            self.check.leads(index, core.leadership_term_id().0, log);
+        if core.status().role == consensus::Role::Leader {
+            self.check.leads(index, core.status().leadership_term_id.0, log);
         }
-        if core.is_leading() {
-            let term = core.leadership_term_id();
+        if core.status().is_leading {
+            let term = core.status().leadership_term_id;
             let own = self.nodes[index].disk.base_of(term);
             // A member that may have lost the record of the term counts as if it had the record,
             // because it does not vote until it has recovered.
@@ -1046,8 +1052,8 @@ impl World {
             self.check.serves(index, term.0, &bases.collect::<Vec<_>>());
         }
         let disks: Vec<&Disk> = self.nodes.iter().map(|node| &node.disk).collect();
-        let member = (index, core.leadership_term_id().0);
-        self.check.commits(member, core.commit_position().0, log, &disks);
+        let member = (index, core.status().leadership_term_id.0);
+        self.check.commits(member, core.status().commit_position.0, log, &disks);
     }
 }
 
@@ -1081,6 +1087,7 @@ fn entry_of(action: &LogAction<'_>, number: u64) -> Entry {
         LogAction::ServiceMessage { leadership_term_id, session, timestamp, .. } => {
             entry(leadership_term_id, timestamp, Event::Message { session: session.0 })
         }
+        LogAction::Fingerprint(_) => unreachable!("no service votes"),
     }
 }
 

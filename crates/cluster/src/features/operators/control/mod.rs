@@ -280,7 +280,6 @@ impl Execution {
                     done(format!("member {} votes once it has caught up", id.0), 0)
                 }
                 (Ok(()), MemberChange::Remove(id)) => done(format!("member {} leaves", id.0), 0),
-                (Ok(()), _) => done("the members change", 0),
                 (Err(ChangeError::NotLeader), _) => unknown(Doubt::Election),
                 (Err(error), _) => Some(Err(Failure::NotChanged(error))),
             },

@@ -5,11 +5,12 @@
 use std::collections::VecDeque;
 
 use consensus::{
-    Admit, ArchiveInput, ClusterSessionId, CorrelationId, Extension, Ingress, Input, Observation,
-    Outcome, ServiceAction, ServiceId, ServiceInput, SnapshotCommand,
+    Admit, ArchiveInput, ClusterSessionId, CorrelationId, Ingress, Input, Observation, Outcome,
+    ServiceAction, ServiceId, ServiceInput,
 };
 use wire::cluster::progress::ABLE;
 use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
+use wire::cluster::transfer::MemberTransfer;
 use wire::position::Position;
 use wire::time::Nanos;
 
@@ -78,7 +79,9 @@ pub(super) struct Process {
     lags: bool,
     /// When the sync of the present record began.
     pub(super) record_since: Option<u64>,
-    inbox: Vec<Extension<'static>>,
+    inbox: Vec<Input<'static>>,
+    /// Messages about transfers that are not sent yet.
+    pub(super) transfers: Vec<(consensus::MemberId, MemberTransfer)>,
     /// Each with the index at which the service performs it.
     tasks: VecDeque<(usize, Task)>,
     /// When the service began its present entry or task.
@@ -121,7 +124,7 @@ impl World {
         }
         node.process.last_cycle = self.step;
         let core = node.core.as_mut().unwrap();
-        node.process.inbox.drain(..).for_each(|input| core.handle_extension(now, input));
+        node.process.inbox.drain(..).for_each(|input| core.handle(now, input));
         self.deliver(index);
         self.complete_after_syncs(index);
         self.receive_entries(index);
@@ -132,6 +135,7 @@ impl World {
         self.feed(index, Input::Tick);
         self.exchange_extensions(index);
         self.drain_peers(index);
+        self.send_transfer_messages(index);
         self.drain_archive(index);
         self.drain_clients(index);
         self.append_events(index);
@@ -173,7 +177,7 @@ impl World {
     /// Up to where flow control lets the log advance on this node.
     fn window_end(&self, index: usize) -> usize {
         let node = &self.nodes[index];
-        let skips = node.core.as_ref().unwrap().status().skips_live_log();
+        let skips = node.core.as_ref().unwrap().status().skips_live_log;
         self.costs.window + if skips { node.disk.log.len() } else { node.service.position }
     }
 
@@ -246,13 +250,11 @@ impl World {
         core.drain_services(|action| {
             if let ServiceAction::JoinLog { from, .. } = action {
                 tasks.push_back((from.0 as usize / 32, Task::Join));
-            }
-            Outcome::Done
-        });
-        core.drain_snapshot_commands(|command| {
-            if let SnapshotCommand::Take(at) = command {
+            } else if let ServiceAction::TakeSnapshot(at) = action {
                 tasks.push_back((at.0 as usize / 32, Task::SnapshotAlone));
-            } else if let Some((_, task @ Task::SnapshotAlone)) = tasks.back_mut() {
+            } else if let ServiceAction::CancelSnapshot(_) = action
+                && let Some((_, task @ Task::SnapshotAlone)) = tasks.back_mut()
+            {
                 *task = Task::CancelledSnapshot;
             }
             Outcome::Done
@@ -301,7 +303,9 @@ impl World {
                 u64::from(writes) * (self.costs.snapshot + delays.snapshot + 3 * delays.sync),
             ));
         }
-        process.joined_at.filter(|_| position(at) < core.as_ref().unwrap().commit_position())?;
+        process
+            .joined_at
+            .filter(|_| position(at) < core.as_ref().unwrap().status().commit_position)?;
         let time = match (self.costs.long_step, &disk.log[at].event) {
             (Some((entry, time)), _) if entry == at => time,
             (_, Event::Message { .. }) => delays.message,
@@ -326,7 +330,7 @@ impl World {
         it.received_position = node.agent.image.as_ref().map(|_| position(node.received()));
         it.is_out_of_memory = node.delays.is_out_of_memory;
         it.state_differs = node.delays.state_differs;
-        if node.core.as_ref().unwrap().is_leading() {
+        if node.core.as_ref().unwrap().status().is_leading {
             let gap = node.delays.ingress_gap_since.map_or(0, |since| self.step - since);
             it.ingress_gap = Nanos(gap as i64 * STEP_NS);
             it.is_log_blocked = self.room(index) == 0;
@@ -334,15 +338,25 @@ impl World {
         it
     }
 
-    /// Passes in an observation, and sends reports of progress and the messages of transfers.
+    fn send_transfer_messages(&mut self, index: usize) {
+        for (to, message) in std::mem::take(&mut self.nodes[index].process.transfers) {
+            let to = to.0 as usize;
+            let is_silent = self.without_reports.is_some_and(|it| it == index || it == to);
+            if self.carries_messages(index, to) && !is_silent {
+                self.nodes[to].process.inbox.push(Input::Transfer(message));
+            }
+        }
+    }
+
+    /// Passes in an observation, and sends reports of progress.
     fn exchange_extensions(&mut self, index: usize) {
         if self.without_reports == Some(index) {
             return;
         }
         let (now, observation) = (self.now(), self.observe(index));
         let mut core = self.nodes[index].core.take().unwrap();
-        core.set_service_position(position(self.nodes[index].service.position));
-        core.handle_extension(now, Extension::Observation(&observation));
+        core.handle(now, Input::ServicePosition(position(self.nodes[index].service.position)));
+        core.handle(now, Input::Observation(&observation));
         let mut send = |to: i32, input| {
             let to = to as usize;
             if self.carries_messages(index, to) && self.without_reports != Some(to) {
@@ -352,9 +366,8 @@ impl World {
         let mut lags = None;
         core.drain_progress_reports(|to, report| {
             lags = Some(report.flags & ABLE == 0);
-            send(to.0, Extension::Progress(report));
+            send(to.0, Input::Progress(report));
         });
-        core.drain_transfer_messages(|to, message| send(to.0, Extension::Transfer(*message)));
         self.nodes[index].process.lags = lags.unwrap_or(self.nodes[index].process.lags);
         self.nodes[index].core = Some(core);
     }
@@ -394,7 +407,7 @@ impl World {
             || delays.ingress_gap_since.is_some();
         let (core, session) =
             (core.as_ref()?, session.filter(|_| !is_lost && self.room(index) > 0)?);
-        let (id, term) = (ClusterSessionId(session), core.leadership_term_id());
+        let (id, term) = (ClusterSessionId(session), core.status().leadership_term_id);
         let Admit::Append(header) = core.admit(id, term, now) else { return None };
         let (number, event) = (self.next_number, Event::Message { session });
         let end = self.append(index, Entry { number, term: term.0, time: header.timestamp, event });

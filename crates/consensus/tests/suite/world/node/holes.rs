@@ -2,6 +2,7 @@
 //! docs/internals/election.md. A damaged entry stays in [`Disk::log`](super::Disk::log), where it
 //! stands for the original.
 
+use consensus::Input;
 use consensus::LeadershipTermId;
 use consensus::repair::{Hole, PieceClaim, may_give, may_take};
 use wire::position::Position;
@@ -56,7 +57,7 @@ impl World {
         let hole = |&at: &usize| Hole::new(position(at), position(at + 1));
         let holes: Vec<Hole> = node.disk.damaged.iter().map(hole).collect();
         if let Some(core) = &mut node.core {
-            core.set_holes(now, &holes);
+            core.handle(now, Input::Holes(&holes));
         }
     }
 
@@ -106,7 +107,7 @@ impl World {
     }
 
     fn claim(&self, index: usize, at: usize) -> Option<PieceClaim> {
-        self.nodes[index].core.as_ref()?.piece_claim(position(at))
+        self.nodes[index].core.as_ref()?.status().piece_claim(position(at))
     }
 
     fn advance_fetch(&mut self, fetch: Fetch) -> Option<Fetch> {

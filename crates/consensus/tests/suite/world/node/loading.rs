@@ -18,13 +18,13 @@ impl World {
         let (now, other) = (self.now(), MemberId(((index + 1) % self.nodes.len()) as i32));
         let node = &mut self.nodes[index];
         let Some(core) = node.core.as_mut().filter(|_| self.load_steps_max > 0) else { return };
-        let is_loading = core.module_state() == ModuleState::Init;
-        core.set_snapshot_overdue(is_loading);
+        let is_loading = core.status().module_state == ModuleState::Init;
+        core.handle(now, consensus::Input::SnapshotOverdue(is_loading));
         if is_loading {
             let report = crate::progress::report(other);
             let report = ProgressReport { flags: HAS_SERVED, leader_member_id: -1, ..report };
             core.on_progress_report(&report, now);
-            self.check.totals.steps_recording_only += u64::from(core.status().skips_live_log());
+            self.check.totals.steps_recording_only += u64::from(core.status().skips_live_log);
         }
     }
 }
