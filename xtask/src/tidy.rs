@@ -6,6 +6,7 @@ mod guarantees;
 mod imports;
 mod licences;
 mod messages;
+mod modules;
 mod sources;
 mod wording;
 
@@ -81,6 +82,7 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     problems.extend(guarantees::check(&files));
     problems.extend(licences::check(&files));
     problems.extend(messages::check(&files));
+    problems.extend(modules::check(&files));
     problems.extend(wording::check(&files));
     problems.sort();
     Ok(problems)
