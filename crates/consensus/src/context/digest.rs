@@ -343,7 +343,7 @@ impl Members {
     ///
     /// Without a leader, a member only checks whether a reported log is newer than its own. So only
     /// the result of this check is added. The result stays the same until the member forgets the
-    /// reports.
+    /// reports. A member with a loss also compares the reports with the log of a candidate (H1).
     fn digest(&self, ctx: &Context, election: &Election, writer: &mut DigestWriter<'_>) {
         let timeout = ctx.wait(Wait::Heartbeat);
         let with_all_positions = writer.with_fine_steps || ctx.config.rules != Rules::default();
@@ -406,6 +406,12 @@ impl Members {
                 | Election::CandidateBallot(_)
                 | Election::FollowerBallot(_) => {
                     writer.flag(reported_log.is_some_and(|log| log <= ctx.own_log()));
+                    if let Some(loss) = ctx.loss {
+                        // That candidate has at least the lost log, so older reports count alike.
+                        let log = reported_log.map(|it| it.max((loss.term, loss.acknowledged)));
+                        writer.maybe_term(log.map(|(term, _)| term));
+                        writer.maybe_position(log.map(|(_, position)| position));
+                    }
                     if matches!(election, Election::CandidateBallot(_)) {
                         let current_vote = vote.filter(|(term, _)| *term == ctx.votes.candidate());
                         writer.word(current_vote.map_or(-1, |(_, vote)| i64::from(vote)));

@@ -63,6 +63,24 @@ fn h1_a_member_with_a_loss_neither_votes_nor_becomes_candidate() {
 }
 
 #[test]
+fn h1_reports_that_lead_to_different_votes_have_different_digests() {
+    let after = |report: Option<i64>| {
+        let mut bench = lossy();
+        if let Some(end) = report {
+            bench.receive(canvass(TWO, 3, end));
+        }
+        let mut digest = Vec::new();
+        bench.core.digest(false, &|id| id, &mut |word| digest.push(word));
+        (digest, votes(&bench.receive(request(ONE, 4, 3, 192))))
+    };
+    // Each of these logs is newer than what the member has left.
+    let [none, lost, equal, newer] = [None, Some(160), Some(192), Some(224)].map(after);
+    assert_eq!([none.1, lost.1, equal.1, newer.1], [0, 1, 1, 0]);
+    assert!(none.0 != equal.0 && none.0 != newer.0 && equal.0 != newer.0 && lost.0 != equal.0);
+    assert_eq!(after(Some(128)), lost);
+}
+
+#[test]
 fn h1_a_leader_below_the_promise_is_refused_without_a_candidacy() {
     // A vote in term 5 is a promise to follow no leader of a lower term (V1). The member requests
     // votes in term 6 to force an election (V2). The request names an empty log, so that no member
