@@ -153,7 +153,10 @@ impl ClientProcess {
             let cluster =
                 ClusterClient::connect(self.config.clone(), credentials, client.handle(), now);
             let reused_name = self.reused_name.take();
-            let (load, name, recipient) = self.register(reused_name, now);
+            let (load, name, mut recipient) = self.register(reused_name, now);
+            if let Some(recipient) = recipient.as_mut().filter(|_| self.rng.chance(0.3)) {
+                recipient.begin_in_lost_history(&lock(&self.oracle));
+            }
             let options = ExactlyOnceOptions { window: WINDOW, ..ExactlyOnceOptions::new(name) };
             Sender {
                 load,

@@ -272,12 +272,16 @@ pub(super) fn launch_backup(
         let standby = node::standby::launch(config, source, services, report, ports, now);
         return Ok(Box::new(standby.map_err(|error| error.to_string())?));
     }
+    let period = match plan.has_backup_period {
+        true => cluster_backup::Keep::For(Nanos::from_secs(5)),
+        false => cluster_backup::Keep::All,
+    };
     let options = cluster_backup::Config {
         consensus_endpoints: endpoints,
         interval,
         cool_down: Nanos::from_millis(500),
-        // No run lasts for days, and only the program moves a copy aside that was overtaken.
-        keep: (config.cluster.snapshots.keep == 0).then_some(cluster_backup::Keep::All),
+        // Only the program moves a copy aside that a purge has overtaken.
+        keep: (config.cluster.snapshots.keep == 0).then_some(period),
         ..node::backup::agent_options(&config).map_err(|error| error.to_string())?
     };
     let backup = node::backup::launch_with(config, options, report, ports, now);

@@ -79,6 +79,8 @@ pub struct Plan {
     /// Whether the nodes also run a typed service, after all others: see [`super::shop`].
     pub(super) has_shop: bool,
     pub(super) backup: Option<BackupKind>,
+    /// Whether a backup keeps only a period, as by default, if the members keep their whole log.
+    pub(super) has_backup_period: bool,
     /// Whether the clients run the agent of `ClusterConnection` in place of `ExactlyOnce`.
     pub(super) has_connections: bool,
     /// Whether the hosts of clients are behind NAT.
@@ -166,6 +168,7 @@ impl Plan {
             earlier: EarlierMembers::default(),
             has_shop: false,
             backup: None,
+            has_backup_period: false,
             client_hosts: 1 + draw_index(rng, 2),
             clients: 1 + draw_index(rng, 2),
             rate: 8 + rng.below(24),
@@ -214,6 +217,9 @@ impl Plan {
         self.has_feed = rng.chance(0.4);
         self.has_idempotency_keys = rng.chance(0.3);
         self.keeps_few_keys = self.has_idempotency_keys && rng.chance(0.5);
+        let is_backup = self.backup == Some(BackupKind::Backup);
+        // A backup without syncs refuses a period.
+        self.has_backup_period = is_backup && rng.chance(0.6) && self.sync != SyncLevel::None;
     }
 
     /// Draws the pace, and in a few runs a crowd of clients that each send little.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_client::ClusterClient;
-use cluster_client::reports::{ReportEvent, ReportReceiver};
+use cluster_client::reports::{ReportCursor, ReportError, ReportEvent, ReportReceiver};
 use runtime::{Now, Work};
 
 use super::oracle::{Oracle, Phase};
@@ -41,11 +41,21 @@ pub(super) struct Recipient {
     receiver: ReportReceiver,
     /// The number of the last report that this process has received.
     last: Option<i64>,
+    /// Whether the receiver still has a cursor of another history, which has to be refused.
+    has_foreign_cursor: bool,
 }
 
 impl Recipient {
     pub(super) fn new(name: i64) -> Self {
-        Self { name, receiver: ReportReceiver::new(name, 0), last: None }
+        Self { name, receiver: ReportReceiver::new(name, 0), last: None, has_foreign_cursor: false }
+    }
+
+    /// Begins as after a restore: the client has stored a report that the cluster has lost, and
+    /// whose number it gives to another one.
+    pub(super) fn begin_in_lost_history(&mut self, oracle: &Oracle) {
+        let number = oracle.reports.get(&self.name).map_or(0, |it| it.received) + 1;
+        let cursor = ReportCursor::after(number.cast_unsigned(), b"a lost report");
+        (self.receiver, self.has_foreign_cursor) = (ReportReceiver::at(self.name, cursor), true);
     }
 
     /// Sends acknowledgements. They are entries of the log, so they stop at the end of a run.
@@ -70,8 +80,15 @@ impl Recipient {
     pub(super) fn on_message(&mut self, message: &[u8], oracle: &mut Oracle) {
         let name = self.name;
         let (number, payload) = match self.receiver.on_message(message) {
-            Ok(ReportEvent::Report { number, payload }) => (number, payload),
+            Ok(ReportEvent::Report { number, payload }) if !self.has_foreign_cursor => {
+                (number, payload)
+            }
             Ok(ReportEvent::Nothing) => return,
+            Err(ReportError::UnknownNumber { .. }) if self.has_foreign_cursor => {
+                oracle.totals.refused_cursors += 1;
+                *self = Self::new(name);
+                return;
+            }
             other => return oracle.fail(format!("I-32: client {name} gets {other:?}")),
         };
         self.on_report(number, payload, oracle);

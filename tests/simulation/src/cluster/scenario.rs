@@ -338,6 +338,7 @@ fn apply_feature(
         "pace" => plan.pace = Pace::from_name(value)?,
         "wire" => plan.wire = Some(Wire::from_name(value)?),
         "copy" => plan.backup = Some(BackupKind::from_name(value)?),
+        "copy-period" => plan.has_backup_period = parse_yes_no(value)?,
         "threads" => plan.threads = Some(value.parse().ok()?),
         "service-process" => plan.has_service_process = parse_yes_no(value)?,
         "option" => plan.properties.push((value.to_string(), words.next()?.to_string())),
@@ -376,6 +377,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ("hashes", plan.has_state_hashes),
         ("old-format", plan.has_old_format),
         ("shop", plan.has_shop),
+        ("copy-period", plan.has_backup_period),
         ("service-process", plan.has_service_process),
     ];
     switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;

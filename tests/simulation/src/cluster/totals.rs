@@ -17,6 +17,8 @@ totals! {
     slow_query_runs: "slow queries run",
     /// Reports that clients received.
     reports: "reports received",
+    /// Cursors of another history that recipients began with.
+    refused_cursors: "cursors of reports refused",
     /// How often a member compared its state hash with that of another member.
     state_comparisons: "state hashes compared",
     /// Log events that the service of a standby applied.

@@ -13,7 +13,9 @@ use typed::Typed;
 use wire::cluster::rules::Signal;
 
 use super::customer::is_customer;
-use super::rules::{Answer, Dropping, Extended, Failing, First, Mark, PROGRAM, Renamed, Shop};
+use super::rules::{
+    Answer, Dropping, Extended, Failing, First, Mark, Outcome, PROGRAM, Renamed, Shop,
+};
 use crate::cluster::feed::FILE_LENGTH;
 use crate::cluster::oracle::Oracle;
 use crate::lock;
@@ -90,8 +92,8 @@ impl ShopService {
     fn mark(&self) -> Mark {
         let mut answer = Vec::new();
         self.typed.query(&Query::new(b"null"), &mut answer).expect("the shop answers queries");
-        match typed::decode(&answer) {
-            Ok(Answer::State(mark)) => mark,
+        match typed::decode::<Outcome>(&answer) {
+            Ok(Ok(Answer::State(mark))) => mark,
             other => panic!("the shop answers a query with {other:?}"),
         }
     }

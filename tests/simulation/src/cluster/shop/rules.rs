@@ -50,6 +50,8 @@ pub(super) struct Command {
 pub(super) enum Ending {
     Answer,
     Undo,
+    /// Answers `Err`.
+    Refuse,
     /// Panics, unless the program is repaired.
     Panic,
     /// Sets a timer that does so.
@@ -98,6 +100,12 @@ pub(super) enum Answer {
     State(Mark),
     Undone,
 }
+
+/// The error of a command that ends with [`Ending::Refuse`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Data)]
+pub(super) struct Refused;
+
+pub(super) type Outcome = Result<Answer, Refused>;
 
 #[derive(Serialize, Deserialize, Data)]
 #[serde(tag = "by")]
@@ -347,11 +355,11 @@ impl<A: Address> Shop<A> {
 impl<A: Address> Service for Shop<A> {
     type Command = Command;
     type Query = ();
-    type Answer = Answer;
+    type Answer = Outcome;
 
     const RULES: u32 = A::RULES;
 
-    fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Answer {
+    fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Outcome {
         let Command { id, seat, action, ending } = command;
         let (before, time) = (self.mark(), context.time());
         let is_fragile =
@@ -379,15 +387,17 @@ impl<A: Address> Service for Shop<A> {
         panic_if(|it| it.panics_at == Some(id) || ending == Ending::Panic && !it.is_repaired);
         if ending == Ending::Undo {
             context.undo();
-            return Answer::Undone;
+            return Ok(Answer::Undone);
+        } else if ending == Ending::Refuse {
+            return Err(Refused);
         } else if ending == Ending::Remind {
             self.reminders.set(id, time + i64::from(seat));
         }
-        Answer::Executed(receipt)
+        Ok(Answer::Executed(receipt))
     }
 
-    fn query(&self, _: &QueryContext<'_>, (): ()) -> Answer {
-        Answer::State(self.mark())
+    fn query(&self, _: &QueryContext<'_>, (): ()) -> Outcome {
+        Ok(Answer::State(self.mark()))
     }
 
     fn previous() -> Option<Previous<Self>> {

@@ -11,7 +11,7 @@ use runtime::random::Rng;
 use typed::{Codec, Refusal, decode, encode_request};
 
 use super::program::Program;
-use super::rules::{Action, Answer, Command, Ending, Mark, Receipt, SEATS};
+use super::rules::{Action, Answer, Command, Ending, Mark, Outcome, Receipt, Refused, SEATS};
 use crate::cluster::oracle::{Oracle, Phase};
 use crate::cluster::plan::draw_index;
 
@@ -131,7 +131,7 @@ impl Sales {
         let (hold_ms, details) = (rng.below(2_000) as u16, rng.next_i32().cast_unsigned());
         let order = Action::Order { hold_ms, details };
         let action = [order, order, Action::Pay, Action::Cancel][draw_index(rng, 4)];
-        let endings = [Ending::Undo, Ending::Panic, Ending::Panic, Ending::Remind];
+        let endings = [Ending::Undo, Ending::Refuse, Ending::Panic, Ending::Panic, Ending::Remind];
         let ending = endings.get(draw_index(rng, 30)).copied().unwrap_or(Ending::Answer);
         let command =
             Command { id: self.new_id(), seat: 1 + rng.below(SEATS.into()) as u8, action, ending };
@@ -260,12 +260,12 @@ impl Oracle {
         self.totals.shop_answers += 1;
         let is_failed = Refusal::of_answer(answer) == Some(Refusal::Failed);
         self.totals.failed_commands += u64::from(is_failed);
-        let result = match (id, decode(answer)) {
-            (Some(id), Ok(Answer::Undone)) => self.sales().see_void(id),
+        let result = match (id, decode::<Outcome>(answer)) {
+            (Some(id), Ok(Ok(Answer::Undone) | Err(Refused))) => self.sales().see_void(id),
             (Some(id), _) if is_failed && self.sales().poisoned.contains(&id) => {
                 self.sales().see_void(id)
             }
-            (Some(id), Ok(Answer::Executed(receipt))) if receipt.command == Some(id) => {
+            (Some(id), Ok(Ok(Answer::Executed(receipt)))) if receipt.command == Some(id) => {
                 self.add_to_hash(receipt.after.digest);
                 let sales = self.sales();
                 sales.last_answered = sales.last_answered.max(id);
@@ -279,8 +279,8 @@ impl Oracle {
     pub(super) fn on_shop_query_answered(&mut self, lowest: u64, answer: Result<&[u8], String>) {
         self.totals.shop_queries += 1;
         let sales = self.sales();
-        let result = match answer.and_then(decode) {
-            Ok(Answer::State(mark)) if mark.step >= lowest => {
+        let result = match answer.and_then(decode::<Outcome>) {
+            Ok(Ok(Answer::State(mark))) if mark.step >= lowest => {
                 sales.highest_seen = sales.highest_seen.max(mark.step);
 
                 sales.see(mark, "a query")
