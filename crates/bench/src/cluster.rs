@@ -4,8 +4,7 @@ pub(crate) mod defaults;
 mod rolling_restart;
 mod synced;
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::latency;
 use super::memory;

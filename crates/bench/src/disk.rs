@@ -7,8 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::thread;
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 const DURATION: Nanos = Nanos::from_millis(500);
 /// Bytes that each sync covers when the rate is measured.

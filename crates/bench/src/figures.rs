@@ -6,7 +6,7 @@ mod page;
 use std::fs;
 use std::path::Path;
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use crate::pairs::{self, BenchConfig, Case, Sides};
 use crate::report::{self, Column, Pair, Run};

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
+use runtime::Nanos;
 
 use super::report::{Better, Column};
 use crate::Failure;

@@ -31,10 +31,10 @@ mod warm_up;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use coracle::cluster_service::ClusteredService;
-use coracle::runtime::config::Setting as _;
-use coracle::runtime::{Nanos, point};
+use cluster_service::ClusteredService;
 use coracle::typed::Typed;
+use runtime::config::Setting as _;
+use runtime::{Nanos, point};
 
 use pairs::{BenchConfig, Case, Sides};
 use shape::ClusterShape;

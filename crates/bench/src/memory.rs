@@ -42,8 +42,7 @@ fn private_kib(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use coracle::os;
-    use coracle::runtime::Nanos;
+    use runtime::Nanos;
 
     use super::*;
 

@@ -4,8 +4,7 @@
 use std::cell::RefCell;
 use std::path::PathBuf;
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::cpu::{Sample, Usage};
 use super::report::{self, Better, Column, Pair, Run};

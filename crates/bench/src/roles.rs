@@ -25,13 +25,11 @@ mod transport;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use coracle::os;
-use coracle::os::thread::AgentThread;
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
-use coracle::runtime::config::SettingError;
-use coracle::runtime::idle::IdleStrategy;
-use coracle::{client, cluster_client, driver, node};
+use os::thread::AgentThread;
+use runtime::Nanos;
+use runtime::config::SettingError;
+use runtime::idle::IdleStrategy;
 
 use crate::Failure;
 
@@ -316,7 +314,7 @@ mod tests {
         .unwrap();
         assert_eq!(options.driver_config().unwrap().sockets.send_batch, 16);
         assert_eq!(options.client_config().unwrap().keep_alive_interval, Nanos::from_secs(1));
-        let mut archive = coracle::archive::Config::default();
+        let mut archive = ::archive::Config::default();
         options.set_properties(|name, value| archive.set(name, value)).unwrap();
         assert!(archive.storage.guards == Some(true), "coracle.archive.wal must set this field");
     }

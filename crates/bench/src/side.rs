@@ -150,7 +150,7 @@ impl Process {
     pub(crate) fn start_node(arguments: impl Iterator<Item = String>) -> Result<Self, Failure> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("node").args(arguments).stderr(Stdio::null());
-        coracle::os::process::bind_to_parent(&mut command);
+        os::process::bind_to_parent(&mut command);
         Self::spawn("coracle node".to_string(), command)
     }
 
@@ -181,7 +181,7 @@ impl Process {
     /// # Errors
     /// The signal cannot be sent, or the process reports a failure.
     pub(crate) fn terminate(&mut self) -> Result<(), Failure> {
-        coracle::os::process::terminate(&mut self.child)?;
+        os::process::terminate(&mut self.child)?;
         match self.lines.by_ref().map_while(Result::ok).find(|line| line.starts_with("FAIL")) {
             Some(line) => Err(format!("{}: {line}", self.name).into()),
             None => Ok(()),

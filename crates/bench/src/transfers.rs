@@ -7,8 +7,8 @@ mod tigerbeetle;
 use std::path::PathBuf;
 use std::process::Command;
 
-use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
+use runtime::Nanos;
 
 use crate::cpu::Usage;
 use crate::pairs::{self, BenchConfig, Runner};

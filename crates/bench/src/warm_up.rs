@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use crate::Failure;
 

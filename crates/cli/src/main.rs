@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use coracle::cluster::control::Request;
-use coracle::cluster::fingerprints::Request::{Activate, Confirm};
+use cluster::control::Request;
+use cluster::fingerprints::Request::{Activate, Confirm};
 
 /// Messaging, archive and clusters, compatible with Aeron.
 #[derive(Parser)]
@@ -125,7 +125,7 @@ struct Directory {
 
 impl Directory {
     fn path(&self) -> PathBuf {
-        self.path.clone().unwrap_or_else(coracle::driver::config::default_directory)
+        self.path.clone().unwrap_or_else(driver::config::default_directory)
     }
 }
 
@@ -197,7 +197,7 @@ fn main() -> ExitCode {
         Err(failure) if failure.is::<terminal::output::NegativeResult>() => ExitCode::FAILURE,
         Err(failure) => {
             terminal::output::report_error(format_args!("{failure}"));
-            coracle::os::signal::end_if_interrupted();
+            os::signal::end_if_interrupted();
             if is_for_scripts { ExitCode::from(2) } else { ExitCode::FAILURE }
         }
     }

@@ -6,7 +6,7 @@
 use wire::counters::table::{self, CounterRow};
 
 use crate::NodeConfiguration;
-use crate::keys::KEYS;
+use crate::options::keys::KEYS;
 
 /// Precedes each generated table, which ends at the next empty line.
 const MARK: &str = "<!-- Generated: see CONTRIBUTING.md. -->\n\n";
@@ -25,7 +25,7 @@ fn assert_tables(page: &str, tables: impl IntoIterator<Item = String>) {
     if std::env::var_os("WRITE_REFERENCE").is_some() {
         return std::fs::write(&path, expected).unwrap();
     }
-    let command = "WRITE_REFERENCE=1 cargo test --package coracle --lib reference";
+    let command = "WRITE_REFERENCE=1 cargo test --package coracle-host --lib reference";
     assert!(text == expected, "{} is out of date: {command}", path.display());
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use coracle::runtime::random::Rng;
+use runtime::random::Rng;
 
 /// The unanswered messages of one client of an echo service.
 pub(crate) struct EchoWorkload {

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
-use coracle::runtime::random::Rng;
+use os::clock;
+use runtime::Nanos;
+use runtime::random::Rng;
 
 use crate::world::World;
 

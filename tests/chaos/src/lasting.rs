@@ -12,9 +12,9 @@ mod trial;
 
 use std::rc::Rc;
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
-use coracle::runtime::random::Rng;
+use os::clock;
+use runtime::Nanos;
+use runtime::random::Rng;
 
 use crate::network::Network;
 use crate::nodes::Setup;

@@ -3,14 +3,12 @@
 
 use std::path::Path;
 
+use client::Client;
+use cluster_client::{ClusterClient, Config, ExactlyOnce, ExactlyOnceOptions, NoCredentials};
 use coracle::Driver;
-use coracle::client::Client;
-use coracle::cluster_client::{
-    ClusterClient, Config, ExactlyOnce, ExactlyOnceOptions, NoCredentials,
-};
-use coracle::os::clock;
-use coracle::runtime::{Nanos, Now, Ports};
 use order_book::command::COMMAND_LENGTH_MAX;
+use os::clock;
+use runtime::{Nanos, Now, Ports};
 
 use crate::echoes::EchoWorkload;
 use crate::network::CLIENT_ADDRESS;
@@ -78,7 +76,7 @@ impl Load {
         endpoints: &str,
         service: Service,
     ) -> Result<Self, String> {
-        let mut options = coracle::driver::Config::at(directory);
+        let mut options = driver::Config::at(directory);
         options.terms.term_length = TERM_LENGTH;
         options.terms.ipc_term_length = TERM_LENGTH;
         let driver = Driver::launch_on(options, ports).map_err(|error| error.to_string())?;
@@ -137,15 +135,13 @@ impl LoadClient {
         endpoints: &str,
         service: Service,
     ) -> Result<Self, String> {
-        let options = coracle::client::Config {
-            directory: directory.to_path_buf(),
-            ..coracle::client::Config::default()
-        };
+        let options =
+            client::Config { directory: directory.to_path_buf(), ..client::Config::default() };
         let mut connecting = Client::connect(options, ports, clock::now());
         let client = loop {
             match connecting.poll(clock::now()).map_err(|error| error.to_string())? {
                 Some(client) => break client,
-                None => coracle::os::thread::sleep(Nanos::from_millis(1)),
+                None => os::thread::sleep(Nanos::from_millis(1)),
             }
         };
         let config = Config {

@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files as _;
+use os::files::OsFiles;
+use runtime::files::Files as _;
 
 use crate::network::run;
 

@@ -39,7 +39,7 @@ use std::process::ExitCode;
 use std::rc::Rc;
 
 use clap::Parser;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use network::Network;
 use nodes::{Service, Setup};
@@ -150,7 +150,7 @@ fn run(arguments: &Arguments, network: Rc<Network>) -> Result<String, String> {
     };
     let setup =
         Setup { program, service: Service::DelayedEcho, member_count: 3, keep: arguments.keep };
-    let random_seed = coracle::os::ports(None).map_err(|error| error.to_string())?.seed;
+    let random_seed = os::ports(None).map_err(|error| error.to_string())?.seed;
     let seed = arguments.seed.unwrap_or(random_seed);
     match &arguments.mode {
         Some(Mode::Security) => security::run(&network, &setup.program),

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use coracle::monitor::{Monitor, MonitorOptions, Observer, Place};
-use coracle::os::background::OsWorkers;
-use coracle::os::{self, clock};
 use coracle::properties::Sources;
-use coracle::runtime::{Nanos, Ports};
 use coracle::{Node, NodeConfiguration, NodeOptions};
+use os::background::OsWorkers;
+use os::clock;
+use runtime::{Nanos, Ports};
 
 use crate::nodes::MONITOR_PORT;
 pub(crate) use service::long_step_message;

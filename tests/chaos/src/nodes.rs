@@ -6,14 +6,14 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use coracle::cluster::counters::Gauge;
-use coracle::consensus::{ElectionState, ModuleState, Role};
-use coracle::directory::DriverDirectory;
-use coracle::node::echo;
-use coracle::os::clock;
-use coracle::os::process::bind_to_parent;
-use coracle::runtime::Nanos;
+use cluster::counters::Gauge;
+use connection::directory::DriverDirectory;
+use consensus::{ElectionState, ModuleState, Role};
+use node::echo;
 use order_book::service::{GAUGE_TYPE, GAUGES};
+use os::clock;
+use os::process::bind_to_parent;
+use runtime::Nanos;
 
 use crate::machine::{Machine, remove_clock_files};
 use crate::member::Part;

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use coracle::runtime::random::Rng;
 use order_book::book::{OrderBook, Side};
 use order_book::command::{Command, Outcome, Report};
+use runtime::random::Rng;
 
 /// Creates the commands of one client, and also executes them, in order, in a local order book. The
 /// reports of the local book are the expected answers.

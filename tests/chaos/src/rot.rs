@@ -9,10 +9,10 @@ mod service;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
-use coracle::runtime::random::Rng;
 use coracle::{FeedPlace, typed};
+use os::clock;
+use runtime::Nanos;
+use runtime::random::Rng;
 
 use crate::lasting::seconds;
 use damage::Flip;

@@ -8,8 +8,8 @@ mod wiretap;
 
 use std::path::Path;
 
-use coracle::wire::counters::table::encryption as rows;
-use coracle::{ConnectOptions, Encryption, os};
+use coracle::{ConnectOptions, Encryption};
+use wire::counters::table::encryption as rows;
 
 use crate::network::{CLIENT_ADDRESS, Network, address};
 use cluster::{Cluster, HOSTS, until};
@@ -26,7 +26,7 @@ fn ensure(holds: bool, failure: impl std::fmt::Display) -> Outcome {
 }
 
 fn pause(seconds: i64) {
-    os::thread::sleep(coracle::runtime::Nanos::from_secs(seconds));
+    os::thread::sleep(runtime::Nanos::from_secs(seconds));
 }
 
 pub(crate) fn run(network: &Network, program: &Path) -> Result<String, String> {

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
+use os::clock;
+use runtime::Nanos;
 
 use crate::load::Load;
 use crate::network::Network;
@@ -93,8 +93,8 @@ impl World {
     /// # Errors
     /// The nodes or clients cannot be started, or get no correct answer in time.
     pub(crate) fn start(network: Rc<Network>, setup: &Setup) -> Result<Self, String> {
-        let stop = coracle::os::signal::termination().map_err(|error| error.to_string())?;
-        let ports = coracle::os::ports(None).map_err(|error| error.to_string())?;
+        let stop = os::signal::termination().map_err(|error| error.to_string())?;
+        let ports = os::ports(None).map_err(|error| error.to_string())?;
         let directories = RunDirectories::create(setup.service, setup.keep)?;
         let mut nodes = Nodes::new(setup, &directories.disk, &directories.memory)?;
         nodes.start_stopped_nodes()?;
@@ -153,7 +153,7 @@ impl World {
         }
         let now = clock::now();
         if !self.load.step(now)? {
-            coracle::os::thread::sleep(self.idle_sleep);
+            os::thread::sleep(self.idle_sleep);
         }
         if now.mono >= self.next_status_read {
             self.next_status_read = now.mono + self.status_interval;

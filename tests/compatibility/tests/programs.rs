@@ -8,7 +8,7 @@ mod typed;
 
 use std::path::Path;
 
-use coracle::consensus::{ForkCause, LogIdentity};
+use consensus::{ForkCause, LogIdentity};
 use node::Node;
 
 /// The member was killed after 7 messages: 4 are in its snapshot, 3 in the log after the snapshot.
@@ -33,8 +33,8 @@ fn continue_cluster(start: u16, stored: [Option<&str>; 3]) -> LogIdentity {
     let nodes: Vec<Node> = (0..).zip(stored).map(start_member).collect();
     let answers = nodes[0].answers(&["next"]);
     assert!(answers.iter().any(|it| it.starts_with("85 messages at ")), "{answers:?}");
-    let files = coracle::os::ports(None).unwrap().files;
-    let read = |node: &Node| coracle::cluster::identity::read(&files, &node.cluster_directory());
+    let files = os::ports(None).unwrap().files;
+    let read = |node: &Node| cluster::identity::read(&files, &node.cluster_directory());
     for _ in 0..300 {
         let identities: Vec<_> = nodes.iter().map(|node| read(node).unwrap()).collect();
         if let Some(first) = identities[0].filter(|&it| identities == [Some(it); 3]) {

@@ -4,7 +4,7 @@
 use std::net::ToSocketAddrs as _;
 
 use coracle::prelude::*;
-use coracle::wire::counters::CounterTypeId;
+use wire::counters::CounterTypeId;
 
 use crate::coracle_side::{self, Publisher, Verifier};
 use crate::driver_pair::{DriverOptions, DriverPair, other_side, start_coracle_driver, text};

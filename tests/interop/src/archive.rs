@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle::archive_client::Recording;
+use archive_client::Recording;
 
 use crate::archive_session::{Node, Session};
 use crate::content::Content;

@@ -3,17 +3,16 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use coracle::archive::checksum::Checksum;
-use coracle::archive::{self, AllowAll, Authenticator};
-use coracle::archive_client::{
+use archive::checksum::Checksum;
+use archive::{AllowAll, Authenticator};
+use archive_client::{
     self, ArchiveClient, Credentials, FromAnswer, NoCredentials, Recording, RecordingSignal,
     ReplayParameters, Request, RequestError,
 };
-use coracle::os::thread::AgentThread;
 use coracle::prelude::*;
-use coracle::runtime::Halt;
-use coracle::runtime::idle::IdleStrategy;
-use coracle::{client, os};
+use os::thread::AgentThread;
+use runtime::Halt;
+use runtime::idle::IdleStrategy;
 
 use crate::content::Content;
 use crate::coracle_side::{self, Deadline, Publisher, STREAM, Verifier};

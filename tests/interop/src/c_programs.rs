@@ -4,8 +4,6 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use coracle::os;
-
 use crate::coracle_side::{self, Publisher, Verifier};
 use crate::driver_pair::text;
 use crate::peer::{Peer, output_of};

@@ -1,10 +1,9 @@
 //! Parameters of channels: time stamps between the drivers of both sides, and requests that both
 //! drivers must answer in the same way.
 
-use coracle::os;
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
-use coracle::wire::control::ErrorCode;
+use runtime::Nanos;
+use wire::control::ErrorCode;
 
 use crate::coracle_side::STREAM;
 use crate::driver_pair::{DriverPair, other_side, text, wait_for};

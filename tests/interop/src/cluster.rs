@@ -1,6 +1,6 @@
 //! Tests of clusters: Aeron's clients, services and consensus modules with those of Coracle.
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use crate::cluster_session::Session;
 use crate::cluster_tools::aeron_tool;

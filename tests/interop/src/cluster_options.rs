@@ -1,7 +1,6 @@
 //! Tests of clusters that have a secret, and of clusters whose time is in nanoseconds.
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use crate::archive::path_text;
 use crate::cluster::CONTENT;

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use coracle::cluster_client::{self, ClusterClient, EgressEvent, FixedCredentials, OfferError};
-use coracle::os;
+use cluster_client::{ClusterClient, EgressEvent, FixedCredentials, OfferError};
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use crate::content::Content;
 use crate::coracle_side::{self, Deadline};

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::consensus::{SnapshotEntry, TermRecord};
-use coracle::os::files::OsFiles;
+use cluster::recording_log::RecordingLog;
+use consensus::{SnapshotEntry, TermRecord};
+use os::files::OsFiles;
 
 use crate::cluster::CONTENT;
 use crate::cluster_session::Session;

@@ -3,12 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::os;
 use coracle::prelude::*;
-use coracle::runtime::network::{Network, Outgoing, Socket, SocketOptions};
-use coracle::runtime::random::Rng;
-use coracle::runtime::{Nanos, network};
-use coracle::{client, driver};
+use runtime::network::{Network, Outgoing, Socket, SocketOptions};
+use runtime::random::Rng;
+use runtime::{Nanos, network};
 use sim::faults::{Lossy, LossyOptions};
 
 use crate::content::{Checker, Content};

@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle::directory::DriverDirectory;
-use coracle::driver;
-use coracle::memory::counters::CounterRecord;
+use connection::directory::DriverDirectory;
 use coracle::prelude::*;
-use coracle::wire::counters::SystemCounter;
+use memory::counters::CounterRecord;
+use wire::counters::SystemCounter;
 
 use crate::TestContext;
 use crate::coracle_side::{self, Deadline};

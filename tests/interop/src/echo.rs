@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use coracle::cluster_service::cluster::GaugeId;
-use coracle::cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
+use cluster_service::cluster::GaugeId;
+use cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
 
 use crate::content::{Checker, Content, mix};
 
@@ -140,7 +140,7 @@ impl ClusteredService for Echo {
         &mut self,
         cluster: &mut Cluster<'_>,
         session: ClusterSessionId,
-        reason: coracle::cluster_service::CloseReason,
+        reason: cluster_service::CloseReason,
     ) {
         let _ = (cluster, reason);
         self.next.remove(&session.0);

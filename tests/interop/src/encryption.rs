@@ -2,8 +2,6 @@
 
 use std::process::{Child, Command, Stdio};
 
-use coracle::os;
-
 use crate::archive::path_text;
 use crate::cluster::{CONTENT, aeron_client_on};
 use crate::cluster_session::Session;
@@ -47,7 +45,7 @@ fn exempt_member(context: &TestContext) -> Result<String, String> {
     const COUNT: u64 = 100;
     let plan = Plan::new(&context.work, 2).with("keys", &make_keys(context)?);
     let mut nodes = plan.start_all(context, &[Side::Aeron, Side::Coracle])?;
-    let refusals = coracle::wire::counters::table::encryption::CLEAR_TEXT.type_id.0;
+    let refusals = wire::counters::table::encryption::CLEAR_TEXT.type_id.0;
     members::wait_for(&nodes, "refusals", || nodes[1].counter(refusals) > Some(20))?;
     if nodes.iter().any(Member::is_leader) {
         return Err(format!("a leader without a quorum{}", members::describe(&nodes)));

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use coracle::directory::DriverDirectory;
+use connection::directory::DriverDirectory;
 use coracle::prelude::*;
-use coracle::wire::control::ErrorCode;
+use wire::control::ErrorCode;
 
 use crate::coracle_side::{self, Deadline, STREAM};
 use crate::driver_pair::{DriverPair, text, wait_for};

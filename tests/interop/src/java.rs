@@ -3,8 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use coracle::os;
-
 use crate::peer::{Peer, output_of};
 
 /// The Aeron release that the tests download and use, unless they or the user name another one.

@@ -4,11 +4,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use coracle::cluster::counters::Gauge;
+use cluster::counters::Gauge;
+use connection::directory::DriverDirectory;
+use consensus::Toggle;
 use coracle::cluster_control::ClusterControl;
-use coracle::consensus::Toggle;
-use coracle::directory::DriverDirectory;
-use coracle::os;
 
 use crate::driver_pair::text;
 use crate::java::Java;
@@ -140,7 +139,7 @@ impl Node {
     fn echo_count(&self) -> Option<i64> {
         let directory = DriverDirectory::open(&self.driver_directory).ok()?;
         let mut counters = directory.counters().records();
-        counters.find(|it| it.type_id.0 == coracle::node::echo::GAUGE_TYPE).map(|it| it.value)
+        counters.find(|it| it.type_id.0 == node::echo::GAUGE_TYPE).map(|it| it.value)
     }
 }
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::os::files::OsFiles;
+use cluster::recording_log::RecordingLog;
+use os::files::OsFiles;
 
 /// Length in bytes of a frame header. Frames begin at multiples of this length.
 const HEADER_LENGTH: usize = 32;

@@ -48,9 +48,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
 use java::{Java, Unready};
+use os::clock;
+use runtime::Nanos;
 use table::Cell;
 
 /// What every test can use: Aeron, and a directory of its own.

@@ -9,15 +9,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use coracle::cluster::authentication::{AcceptAll, AccessConfig, Authenticator};
-use coracle::cluster::cluster_backup;
-use coracle::cluster_service::Container;
-use coracle::consensus::TimeUnit;
-use coracle::node::{Members, Settings};
-use coracle::runtime::agent::Together;
-use coracle::runtime::idle::IdleStrategy;
-use coracle::runtime::{Agent, Halt, Nanos, Now, Ports, Work};
-use coracle::{archive, archive_client, client, cluster, cluster_service, driver, node, os};
+use cluster::authentication::{AcceptAll, AccessConfig, Authenticator};
+use cluster::cluster_backup;
+use cluster_service::Container;
+use consensus::TimeUnit;
+use node::{Members, Settings};
+use runtime::agent::Together;
+use runtime::idle::IdleStrategy;
+use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 use crate::echo::Echo;
 

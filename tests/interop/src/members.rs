@@ -5,11 +5,10 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use coracle::cluster::config::Config;
-use coracle::directory::DriverDirectory;
-use coracle::memory::counters::CounterRecord;
-use coracle::os;
-use coracle::wire::counters::state::ALLOCATED;
+use cluster::config::Config;
+use connection::directory::DriverDirectory;
+use memory::counters::CounterRecord;
+use wire::counters::state::ALLOCATED;
 
 use crate::coracle_side::Deadline;
 use crate::peer::Peer;
@@ -399,7 +398,7 @@ pub(crate) fn wait_for<'a>(
     while !condition() {
         members.clone().into_iter().try_for_each(Member::check)?;
         deadline.pause(awaited).map_err(|error| format!("{error}{}", describe(members.clone())))?;
-        os::thread::sleep(coracle::runtime::Nanos::from_millis(10));
+        os::thread::sleep(runtime::Nanos::from_millis(10));
     }
     Ok(())
 }

@@ -127,7 +127,7 @@ impl<'a> Fixture<'a> {
         if side == Aeron {
             // After a kill, Aeron does not start in the same directory until the last heartbeat in
             // the mark file is 10 s old. The additional second is a margin.
-            self.session.keep_open(coracle::runtime::Nanos::from_secs(11))?;
+            self.session.keep_open(runtime::Nanos::from_secs(11))?;
         }
         let node = self.plan.start(self.context, side, leader, ALL_PARTS)?;
         self.nodes.insert(leader, node);

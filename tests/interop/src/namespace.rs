@@ -6,8 +6,6 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use coracle::os;
-
 use crate::TestContext;
 use crate::addresses::NAMESPACE_TESTS;
 use crate::driver_pair::text;

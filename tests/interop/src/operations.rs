@@ -2,9 +2,9 @@
 //! Aeron's. Each client must get the same results from Coracle's archive as from Aeron's.
 //! `java/ArchiveOperations.java` sends the same requests in the same order.
 
-use coracle::archive::{self, AllowAll};
-use coracle::archive_client::{ArchiveErrorCode, SourceLocation};
-use coracle::archive_client::{FromAnswer, Recording, RecordingSignal, Request, RequestError};
+use archive::AllowAll;
+use archive_client::{ArchiveErrorCode, SourceLocation};
+use archive_client::{FromAnswer, Recording, RecordingSignal, Request, RequestError};
 use coracle::prelude::*;
 
 use crate::archive::{AeronArchiveClient, IPC, RECORDED_IPC, path_text};
@@ -250,10 +250,8 @@ impl Script {
         self.detach("detach", first, SEGMENT)?;
         self.query_start(first)?;
         self.verify(first, 1024)?;
-        let parameters = coracle::archive_client::ReplayParameters {
-            position: Some(Position(0)),
-            ..Default::default()
-        };
+        let parameters =
+            archive_client::ReplayParameters { position: Some(Position(0)), ..Default::default() };
         let request = self.session.archive.replay(first, IPC, StreamId(77), &parameters);
         self.attempt("replay detached segments", request, |session| session.0)?;
         self.attach(first)?;
@@ -322,7 +320,7 @@ impl Script {
         self.attempt("stop an unknown recording", request, i64::from)?;
         let request = self.session.archive.stop_replication(77);
         self.attempt("stop an unknown replication", request, i64::from)?;
-        let parameters = coracle::archive_client::ReplicationParameters {
+        let parameters = archive_client::ReplicationParameters {
             dst_recording_id: Some(98),
             ..Default::default()
         };
@@ -378,7 +376,7 @@ impl Script {
         let request = self.session.archive.start_recording(&session_channel, STREAM, local, true);
         self.session.wait(request)?;
         publisher.offer_range(CONTENT, range, || self.session.poll())?;
-        let criteria = coracle::archive_client::RecordingMatch {
+        let criteria = archive_client::RecordingMatch {
             recording_id_min: 0,
             channel_fragment: "",
             stream_id: STREAM,

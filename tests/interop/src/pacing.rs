@@ -1,9 +1,8 @@
 //! Flow control and congestion control between the drivers of both sides. Both drivers get the
 //! strategy from an option with the name of one of Aeron's classes.
 
-use coracle::os;
-use coracle::runtime::Nanos;
-use coracle::wire::counters::{CounterTypeId, SystemCounter};
+use runtime::Nanos;
+use wire::counters::{CounterTypeId, SystemCounter};
 
 use crate::content::Content;
 use crate::coracle_side::{Publisher, Verifier};

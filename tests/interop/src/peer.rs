@@ -3,8 +3,7 @@
 use std::io::{BufRead, BufReader, Lines, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 /// A process that runs a role of `java/Peer.java` or `python/peer.py`. Dropping this kills the
 /// process.

@@ -6,19 +6,18 @@
 
 use std::sync::Arc;
 
-use coracle::cluster::config::Config;
-use coracle::cluster::peers::{self, Peers};
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::consensus::{
+use cluster::config::Config;
+use cluster::peers::{self, Peers};
+use cluster::recording_log::RecordingLog;
+use consensus::{
     CanvassPosition, ElectionState, LeadershipTermId, MemberId, NewLeadershipTerm, PeerMessage,
     RequestVote, TermRecord, Vote,
 };
-use coracle::os;
-use coracle::os::files::OsFiles;
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
-use coracle::runtime::files::Files;
-use coracle::wire::bytes::SemanticVersion;
+use os::files::OsFiles;
+use runtime::Nanos;
+use runtime::files::Files;
+use wire::bytes::SemanticVersion;
 
 use crate::cluster::CONTENT;
 use crate::cluster_session::Session;

@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use coracle::archive::{self, AllowAll};
-use coracle::archive_client::{
+use archive::AllowAll;
+use archive_client::{
     self, NoCredentials, PersistentParameters, PersistentSubscription, RecordingEvent,
     RecordingEvents, RecordingSignal, ReplayParameters, SourceLocation, StartPosition,
 };
+use coracle::ArchiveSession;
 use coracle::prelude::*;
-use coracle::{ArchiveSession, client, os};
 
 use crate::archive::{CONTENT, IPC, RECORDED_IPC, path_text, start_aeron_archive_with};
 use crate::archive_session::{Node, Session};

@@ -2,12 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle::archive::{Authenticator, Verdict};
-use coracle::archive_client::{
-    Credentials, RecordingSignal, ReplicationParameters, SourceLocation,
-};
+use archive::{Authenticator, Verdict};
+use archive_client::{Credentials, RecordingSignal, ReplicationParameters, SourceLocation};
 use coracle::prelude::*;
-use coracle::runtime::{Nanos, Now};
+use runtime::{Nanos, Now};
 
 use crate::archive::{
     AeronArchiveClient, CONTENT, COUNT, IPC, RecordingSummary, path_text, start_aeron_archive_with,
@@ -274,7 +272,7 @@ fn live_copy_by_aeron(
     for index in COUNT / 2..COUNT {
         publisher.offer_range(CONTENT, index..index + 1, || session.poll())?;
         session.poll()?;
-        coracle::os::thread::sleep(Nanos::from_millis(1));
+        os::thread::sleep(Nanos::from_millis(1));
     }
     let copy = peer.expect("COPY")?;
     let position = publisher.position().0;

@@ -1,9 +1,9 @@
 //! Tests a member of Coracle that joins a cluster whose leader, a member of Aeron, has purged the
 //! beginning of its log.
 
-use coracle::wire::cluster::snapshot_join::{JoinPhase, PHASE_TYPE};
-use coracle::wire::position::Position;
-use coracle::{ArchiveSession, archive_client, client};
+use coracle::ArchiveSession;
+use wire::cluster::snapshot_join::{JoinPhase, PHASE_TYPE};
+use wire::position::Position;
 
 use crate::archive::{TOOL, path_text};
 use crate::cluster::CONTENT;

@@ -1,8 +1,8 @@
 //! Streams between the drivers of both sides: lost datagrams, slow subscribers, several
 //! destinations, spies, and messages from the shortest to the longest.
 
-use coracle::runtime::Nanos;
-use coracle::wire::counters::SystemCounter;
+use runtime::Nanos;
+use wire::counters::SystemCounter;
 
 use crate::content::Content;
 use crate::coracle_side::{self, Deadline, Publisher, Verifier};

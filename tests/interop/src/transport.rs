@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use coracle::directory::DriverDirectory;
-use coracle::wire::counters::SystemCounter;
+use connection::directory::DriverDirectory;
+use wire::counters::SystemCounter;
 
 use crate::content::Content;
 use crate::coracle_side::{self, Publisher, STREAM, Verifier};

@@ -28,7 +28,7 @@ mod typed;
 
 use std::hint::black_box;
 
-use coracle::runtime::point;
+use runtime::point;
 
 use record::Durability;
 use transport::Part;

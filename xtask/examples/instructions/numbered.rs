@@ -1,10 +1,10 @@
 //! The path of a request that is executed exactly once, without its transport: the client numbers
 //! it and puts it into a batch, the service admits and answers it, and the client takes the answer.
 
-use coracle::cluster_client::numbered::{Answer, Numbered};
-use coracle::runtime::Nanos;
+use cluster_client::numbered::{Answer, Numbered};
 use coracle::service::{Admission, Deduplication};
-use coracle::wire::numbered::batch::Batch;
+use runtime::Nanos;
+use wire::numbered::batch::Batch;
 
 use crate::{Failure, run};
 

@@ -2,15 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle::archive::checksum::Checksum;
-use coracle::archive::config::SyncLevel;
-use coracle::archive::{self, AllowAll};
-use coracle::archive_client::{self, ArchiveClient, NoCredentials, SourceLocation};
-use coracle::client::{self, Client};
-use coracle::os;
-use coracle::runtime::{Agent as _, Nanos};
-use coracle::wire::counters::CounterTypeId;
-use coracle::wire::position::StreamId;
+use archive::AllowAll;
+use archive::checksum::Checksum;
+use archive::config::SyncLevel;
+use archive_client::{ArchiveClient, NoCredentials, SourceLocation};
+use client::Client;
+use runtime::{Agent as _, Nanos};
+use wire::counters::CounterTypeId;
+use wire::position::StreamId;
 
 use crate::side::{Clock, Side};
 use crate::{Failure, run};

@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
-use coracle::client::{self, Client, Pending};
-use coracle::driver::{self, DriverAgents};
-use coracle::os;
-use coracle::runtime::{Agent as _, EpochNanos, Nanos, Now, Ports};
+use client::{Client, Pending};
+use driver::DriverAgents;
+use runtime::{Agent as _, EpochNanos, Nanos, Now, Ports};
 
 use crate::Failure;
 

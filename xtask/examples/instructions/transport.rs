@@ -2,9 +2,8 @@
 
 use std::hint::black_box;
 
-use coracle::os;
-use coracle::runtime::{Agent as _, Nanos};
-use coracle::wire::position::StreamId;
+use runtime::{Agent as _, Nanos};
+use wire::position::StreamId;
 
 use crate::side::{Clock, Side};
 use crate::{Failure, run};

@@ -15,7 +15,7 @@ struct Crate {
 /// The lowest crates. Tests of all crates above layer 2 may use them.
 const LOWEST: [&str; 3] = ["wire", "memory", "runtime"];
 /// The crates of layers 0 to 6 except `os`, and the client and the monitor that users run.
-const SIMULATED: [&str; 19] = [
+const SIMULATED: [&str; 20] = [
     "security",
     "wire",
     "memory",
@@ -34,11 +34,36 @@ const SIMULATED: [&str; 19] = [
     "order-book",
     "sim",
     "connection",
+    "host",
+    "coracle",
+];
+/// What programs on the operating system may import: the crates of layers 0 to 7 that the library
+/// for users is made of, then that library.
+const PRODUCT: [&str; 20] = [
+    "wire",
+    "memory",
+    "runtime",
+    "os",
+    "security",
+    "client",
+    "driver",
+    "consensus",
+    "archive-client",
+    "archive",
+    "cluster",
+    "cluster-service",
+    "cluster-client",
+    "node",
+    "derive",
+    "typed",
+    "connection",
+    "host",
+    "service-test",
     "coracle",
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 35] = [
+const CRATES: [Crate; 36] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -100,30 +125,8 @@ const CRATES: [Crate; 35] = [
         ],
     },
     Crate { name: "s3", layer: 7, imports: &[] },
-    Crate {
-        name: "coracle",
-        layer: 7,
-        imports: &[
-            "wire",
-            "memory",
-            "runtime",
-            "os",
-            "security",
-            "client",
-            "driver",
-            "consensus",
-            "archive-client",
-            "archive",
-            "cluster",
-            "cluster-service",
-            "cluster-client",
-            "node",
-            "derive",
-            "typed",
-            "connection",
-            "service-test",
-        ],
-    },
+    Crate { name: "host", layer: 7, imports: PRODUCT.split_at(17).0 },
+    Crate { name: "coracle", layer: 7, imports: PRODUCT.split_at(19).0 },
     Crate {
         name: "fixtures",
         layer: 8,
@@ -131,17 +134,25 @@ const CRATES: [Crate; 35] = [
     },
     Crate { name: "simulation", layer: 8, imports: &SIMULATED },
     Crate { name: "model", layer: 8, imports: &["wire", "consensus"] },
-    Crate { name: "interop", layer: 8, imports: &["coracle", "sim"] },
+    Crate { name: "interop", layer: 8, imports: &product_and::<21>(&["sim"]) },
     Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
-    Crate { name: "compatibility", layer: 8, imports: &["coracle"] },
-    Crate { name: "bench", layer: 8, imports: &["coracle"] },
-    Crate { name: "cli", layer: 8, imports: &["coracle", "order-book", "bench", "s3"] },
+    Crate { name: "compatibility", layer: 8, imports: &PRODUCT },
+    Crate { name: "bench", layer: 8, imports: &PRODUCT },
+    Crate { name: "cli", layer: 8, imports: &product_and::<23>(&["order-book", "bench", "s3"]) },
     Crate { name: "c", layer: 8, imports: &["connection"] },
     Crate { name: "python", layer: 8, imports: &["os", "connection"] },
-    Crate { name: "chaos", layer: 8, imports: &["coracle", "order-book"] },
-    Crate { name: "xtask", layer: 8, imports: &["coracle", "simulation"] },
+    Crate { name: "chaos", layer: 8, imports: &product_and::<21>(&["order-book"]) },
+    Crate { name: "xtask", layer: 8, imports: &product_and::<21>(&["simulation"]) },
 ];
+
+const fn product_and<const COUNT: usize>(more: &[&'static str]) -> [&'static str; COUNT] {
+    let mut all = [""; COUNT];
+    let (first, rest) = all.split_at_mut(PRODUCT.len());
+    first.copy_from_slice(&PRODUCT);
+    rest.copy_from_slice(more);
+    all
+}
 
 /// Finds dependencies that the table does not allow, and wrong layers in the first lines of crates.
 pub(super) fn check(files: &[File]) -> Result<Vec<Problem>, TidyError> {

@@ -1,16 +1,15 @@
 //! The roles of `coracle bench archive`: a process with driver and archive, and clients that record
 //! and replay a stream.
 
-use coracle::archive::{self, AllowAll};
-use coracle::archive_client::{
+use archive::AllowAll;
+use archive_client::{
     self, ArchiveClient, FromAnswer, NoCredentials, ReplayLength, ReplayParameters, Request,
     SourceLocation,
 };
-use coracle::memory::counters::CounterReader;
-use coracle::os;
-use coracle::os::thread::AgentThread;
 use coracle::prelude::*;
-use coracle::wire::counters::CounterTypeId;
+use memory::counters::CounterReader;
+use os::thread::AgentThread;
+use wire::counters::CounterTypeId;
 
 use super::transport::start_driver;
 use super::{ClientIdle, FRAGMENT_LIMIT, Options, offer, print_result, serve, wait_until, warm_up};

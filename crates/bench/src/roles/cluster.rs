@@ -9,15 +9,15 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::cluster_client::{self, ClusterClient, EgressEvent, NoCredentials, OfferError};
-use coracle::cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
-use coracle::node::{Members, Profile, Settings};
-use coracle::os::thread::AgentThread;
-use coracle::runtime::idle::Idle;
-use coracle::runtime::invoker::Invoker;
-use coracle::runtime::network::Network;
-use coracle::runtime::{Nanos, Now};
-use coracle::{Node, client, driver, os};
+use cluster_client::{ClusterClient, EgressEvent, NoCredentials, OfferError};
+use cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
+use coracle::Node;
+use node::{Members, Profile, Settings};
+use os::thread::AgentThread;
+use runtime::idle::Idle;
+use runtime::invoker::Invoker;
+use runtime::network::Network;
+use runtime::{Nanos, Now};
 
 use super::transport::start_driver;
 use super::{FRAGMENT_LIMIT, Options, print_result, room_for_times, warm_up};

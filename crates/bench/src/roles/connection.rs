@@ -9,8 +9,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use coracle::connection::{DriverChoice, block_on};
-use coracle::runtime::Nanos;
-use coracle::{ClusterConnection, ConnectOptions, ConnectionError, os};
+use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
+use runtime::Nanos;
 
 use super::{Options, print_result, warm_up};
 use crate::Failure;

@@ -1,10 +1,9 @@
 //! The roles of `coracle bench growth`: clients that add many publications or recordings, and
 //! report how long the first and the last ones took.
 
-use coracle::archive_client::SourceLocation;
-use coracle::os;
+use archive_client::SourceLocation;
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::archive::{connect, wait};
 use super::{Options, wait_until};

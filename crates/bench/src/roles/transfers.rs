@@ -3,10 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 
-use coracle::os;
-use coracle::runtime::Nanos;
 use coracle::typed::Client;
 use hdrhistogram::Histogram;
+use runtime::Nanos;
 
 use super::connection::{connect_options, run_until};
 use super::{Options, print_result, warm_up};

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
-use coracle::{driver as media_driver, os};
+use driver as media_driver;
+use runtime::Nanos;
 
 use super::{
     ClientIdle, FRAGMENT_LIMIT, Options, POLLS_PER_CLOCK_READ, offer, print_result, room_for_times,

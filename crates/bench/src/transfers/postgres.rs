@@ -9,9 +9,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use coracle::os;
-use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
+use runtime::Nanos;
 
 use super::ledger::{AMOUNT, OVERDRAFT};
 use super::{Load, RIVAL_WARM_UP, output};

@@ -8,8 +8,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::{Load, RIVAL_WARM_UP, output};
 use crate::cpu::{self, Sample};

@@ -15,13 +15,12 @@ pub(crate) mod transfer;
 
 use std::path::Path;
 
-use coracle::cluster::directory::LOCK_FILE_NAME;
-use coracle::consensus::Toggle;
-use coracle::os;
-use coracle::os::files::OsFiles;
-use coracle::runtime::config::Setting as _;
-use coracle::runtime::files::{FileLock, Files as _};
-use coracle::runtime::{Nanos, Now};
+use cluster::directory::LOCK_FILE_NAME;
+use consensus::Toggle;
+use os::files::OsFiles;
+use runtime::config::Setting as _;
+use runtime::files::{FileLock, Files as _};
+use runtime::{Nanos, Now};
 
 use crate::inspect::member::{LIVENESS_TIMEOUT_MS, Member, MemberSelector};
 use crate::terminal::output::Report;

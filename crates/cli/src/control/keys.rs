@@ -6,9 +6,8 @@ mod helm;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use coracle::os;
-use coracle::runtime::identity::{Identity, Role};
-use coracle::security::IssuedKey;
+use runtime::identity::{Identity, Role};
+use security::IssuedKey;
 use serde_json::json;
 
 use crate::Failure;

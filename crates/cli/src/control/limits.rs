@@ -1,8 +1,8 @@
 //! `coracle limits`: shows and changes the limits of a typed service.
 
-use coracle::cluster::control::Request;
-use coracle::cluster::rules::parse_limit;
-use coracle::wire::cluster::rules::Limit;
+use cluster::control::Request;
+use cluster::rules::parse_limit;
+use wire::cluster::rules::Limit;
 
 use crate::Failure;
 

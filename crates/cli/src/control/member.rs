@@ -3,11 +3,10 @@
 //! A change takes an election, in which the leader may change. But each request may be repeated,
 //! so this command repeats it until the table of members shows its result.
 
-use coracle::cluster::control::{Part, Request};
-use coracle::consensus::{MEMBERS_MAX, MemberChange, MemberId};
-use coracle::os;
-use coracle::runtime::Nanos;
-use coracle::wire::cluster::operator::Outcome;
+use cluster::control::{Part, Request};
+use consensus::{MEMBERS_MAX, MemberChange, MemberId};
+use runtime::Nanos;
+use wire::cluster::operator::Outcome;
 
 use super::remote::RemoteFlags;
 use super::{Answer, Place, after_change};

@@ -1,4 +1,4 @@
-//! The commands that change a cluster. [`coracle::cluster::control`] judges their results, on this
+//! The commands that change a cluster. [`cluster::control`] judges their results, on this
 //! host and on another one.
 
 pub(crate) mod cluster_commands;
@@ -11,13 +11,12 @@ pub(crate) mod rules;
 pub(crate) mod skip;
 pub(crate) mod timers;
 
-use coracle::cluster::control::{self, Request};
-use coracle::cluster::rules::SwitchError;
-use coracle::cluster_control::ClusterControl;
-use coracle::connection::remote::RemoteCluster;
-use coracle::os;
-use coracle::runtime::Nanos;
-use coracle::wire::cluster::operator::Outcome;
+use cluster::control::{self, Request};
+use cluster::rules::SwitchError;
+use connection::remote::RemoteCluster;
+use host::cluster_control::ClusterControl;
+use runtime::Nanos;
+use wire::cluster::operator::Outcome;
 
 use crate::Failure;
 use crate::inspect::describe;

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle::connection::remote::{Description, RemoteCluster};
-use coracle::monitor::Status;
-use coracle::runtime::Nanos;
+use connection::remote::{Description, RemoteCluster};
+use host::monitor::Status;
+use runtime::Nanos;
 
 use crate::Failure;
 
@@ -29,7 +29,7 @@ impl RemoteFlags {
         place: impl AsRef<Path>,
     ) -> Result<Option<RemoteCluster>, Failure> {
         let Some(key_file) = &self.key_file else { return Ok(None) };
-        let base_port = self.base_port.unwrap_or(coracle::wire::cluster::BASE_PORT);
+        let base_port = self.base_port.unwrap_or(wire::cluster::BASE_PORT);
         Ok(Some(RemoteCluster::connect(&place.as_ref().to_string_lossy(), base_port, key_file)?))
     }
 }

@@ -10,8 +10,7 @@ mod api;
 
 use std::path::PathBuf;
 
-use coracle::os;
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 use serde_json::{Value, json};
 
 use crate::Failure;

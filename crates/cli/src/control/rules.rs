@@ -1,8 +1,7 @@
 //! `coracle rules`: shows and switches the rules of a typed service.
 
-use coracle::cluster::control::Request;
-use coracle::os;
-use coracle::runtime::Nanos;
+use cluster::control::Request;
+use runtime::Nanos;
 
 use crate::Failure;
 

@@ -7,10 +7,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use coracle::cluster_service::managed::{
+use cluster_service::managed::{
     SKIP_FILE_NAME, read_skips, skip_command, skipped_value, unfinished_handlers,
 };
-use coracle::os::files::OsFiles;
+use os::files::OsFiles;
 
 use crate::Failure;
 use crate::inspect::describe;
@@ -82,7 +82,7 @@ fn unfinished_in(directory: &Path) -> Result<Vec<i64>, String> {
     };
     let before = read()?;
     if before[0].is_some() {
-        coracle::os::thread::sleep(coracle::runtime::Nanos::from_millis(300));
+        os::thread::sleep(runtime::Nanos::from_millis(300));
     }
     Ok(read()?.into_iter().filter(|it| before.contains(it)).flatten().collect())
 }

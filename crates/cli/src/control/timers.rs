@@ -2,8 +2,8 @@
 //! (docs/services/transactions.md).
 
 use coracle::ClusterConnection;
-use coracle::runtime::event_log::printable;
-use coracle::wire::cluster::rules::FAILED_TIMERS;
+use runtime::event_log::printable;
+use wire::cluster::rules::FAILED_TIMERS;
 
 use crate::Failure;
 use crate::terminal::connection_flags::ConnectionFlags;

@@ -8,7 +8,7 @@ mod source;
 
 use std::path::PathBuf;
 
-use coracle::replay::EventText;
+use host::replay::EventText;
 
 use crate::Failure;
 use crate::terminal::output::{self, NegativeResult, printable};
@@ -90,7 +90,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 
 /// `coracle replay-worker NAME`, which `coracle replay --service NAME` starts.
 pub(crate) fn serve(name: &str) -> Result<(), Failure> {
-    coracle::replay::serve_only(crate::run::node::service(name)?)
+    host::replay::serve_only(crate::run::node::service(name)?)
 }
 
 /// Runs one build, and prints its events and its state.

@@ -12,21 +12,20 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::cluster::present_members;
-use coracle::cluster::recording_log::FILE_NAME;
-use coracle::consensus::MemberId;
-use coracle::directory::DriverDirectory;
-use coracle::memory::error_log::ErrorRecord;
-pub(crate) use coracle::monitor::errors_in_mark_file as errors_in;
-use coracle::monitor::{Condition, ConsensusStatus, MarkFile, Observer, Place, Status};
-use coracle::os;
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::files::Files as _;
-use coracle::runtime::utc::utc;
-use coracle::runtime::{Nanos, Now};
-use coracle::wire::bytes::Reader;
-use coracle::wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
+use cluster::present_members;
+use cluster::recording_log::FILE_NAME;
+use connection::directory::DriverDirectory;
+use consensus::MemberId;
+pub(crate) use host::monitor::errors_in_mark_file as errors_in;
+use host::monitor::{Condition, ConsensusStatus, MarkFile, Observer, Place, Status};
+use memory::error_log::ErrorRecord;
+use os::files::OsFiles;
+use os::read_only;
+use runtime::files::Files as _;
+use runtime::utc::utc;
+use runtime::{Nanos, Now};
+use wire::bytes::Reader;
+use wire::cluster::recording_log::{ENTRY_ALIGNMENT, Entry, EntryKind};
 
 use crate::Failure;
 use crate::control::remote::RemoteFlags;
@@ -174,13 +173,13 @@ fn format(consensus: &ConsensusStatus) -> String {
         false => "",
     };
     let (wait, seconds) = (consensus.activation_wait, consensus.activation_delay_s);
-    let awaited = coracle::cluster::fingerprints::awaited_text(wait, seconds);
+    let awaited = cluster::fingerprints::awaited_text(wait, seconds);
     let awaited = awaited.map(|it| format!("activation {it}\n")).unwrap_or_default();
     format!("format     {format}{remark}\n{awaited}")
 }
 
 fn clock(consensus: &ConsensusStatus) -> String {
-    let fault = coracle::cluster::clocks::ClockFault::from_code(consensus.clock_fault);
+    let fault = cluster::clocks::ClockFault::from_code(consensus.clock_fault);
     let seconds = consensus.clock_error_ms.unsigned_abs().saturating_add(500) / 1000;
     let direction = if consensus.clock_error_ms < 0 { "behind" } else { "ahead" };
     fault.map(|it| format!("clock      {seconds} s {direction}: {it}\n")).unwrap_or_default()
@@ -202,8 +201,8 @@ fn encryption(status: &Status) -> String {
 }
 
 fn identity(directory: &Path) -> String {
-    let files: Arc<dyn coracle::runtime::files::Files> = Arc::new(ReadOnlyFiles);
-    match coracle::cluster::identity::read(&files, directory) {
+    let files: Arc<dyn runtime::files::Files> = Arc::new(ReadOnlyFiles);
+    match cluster::identity::read(&files, directory) {
         Ok(Some(identity)) => format!("identity   {identity}\n"),
         Ok(None) => "identity   none yet\n".to_string(),
         Err(error) => format!("identity   unknown: {error}\n"),

@@ -8,13 +8,12 @@ mod storage;
 
 use std::path::PathBuf;
 
-use coracle::cluster::members::{self, ClusterMember};
-use coracle::cluster::present_members;
-use coracle::consensus::MemberId;
-use coracle::monitor::Observer;
-use coracle::os;
-use coracle::path_mtu::{self, Finding};
-use coracle::properties::Sources;
+use ::host::monitor::Observer;
+use ::host::path_mtu::{self, Finding};
+use ::host::properties::Sources;
+use cluster::members::{self, ClusterMember};
+use cluster::present_members;
+use consensus::MemberId;
 use coracle::{NodeConfiguration, NodeOptions};
 use serde_json::json;
 
@@ -72,7 +71,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 /// The other members, after all changes that this member has stored.
-fn other_members(config: &coracle::node::Config) -> Vec<ClusterMember> {
+fn other_members(config: &node::Config) -> Vec<ClusterMember> {
     let member = &config.cluster.member;
     let (configured, own) =
         (members::parse(&member.members).unwrap_or_default(), MemberId(member.member_id));
@@ -95,7 +94,7 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
         let mut observer = Observer::at_path(&config.cluster.member.directory, None);
         let is_running = observer.status(os::clock::now()).driver.is_running;
         checks.push(("configuration", Verdict::Ok("all options are valid".to_string())));
-        checks.extend(coracle::exposed_secret(&config).map(|it| ("secret", Verdict::Warning(it))));
+        checks.extend(::host::exposed_secret(&config).map(|it| ("secret", Verdict::Warning(it))));
         checks.push(("encryption", keys::check(&mut config, is_member)));
         checks.push(("log growth", storage::check_growth(&config)));
         checks.push(("names", network::check_names(&config)));
@@ -117,7 +116,7 @@ fn check_all(arguments: &Arguments) -> Vec<(&'static str, Verdict)> {
     checks
 }
 
-fn check_paths(config: &coracle::node::Config) -> impl Iterator<Item = Verdict> {
+fn check_paths(config: &node::Config) -> impl Iterator<Item = Verdict> {
     let log = log_end::read(&config.cluster.member.directory, &config.archive.storage.directory);
     let recorded_mtu = log.ok().flatten().map(|(_, recording)| recording.mtu_length);
     path_mtu::check(config, &other_members(config), recorded_mtu).into_iter().map(|finding| {

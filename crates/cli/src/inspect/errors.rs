@@ -1,9 +1,9 @@
 //! `coracle errors`: prints the distinct errors that a driver, an archive and a member have
 //! recorded, and how often each occurred.
 
-use coracle::directory::DriverDirectory;
-use coracle::memory::error_log::ErrorRecord;
-use coracle::runtime::utc::utc;
+use connection::directory::DriverDirectory;
+use memory::error_log::ErrorRecord;
+use runtime::utc::utc;
 use serde_json::json;
 
 use crate::Failure;

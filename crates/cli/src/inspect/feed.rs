@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coracle::connection::block_on;
+use connection::block_on;
 use coracle::{ClusterConnection, FeedEvent, FeedPlace};
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(
     Arguments { cluster, after: mut place, follow }: Arguments,
 ) -> Result<(), Failure> {
-    let stop = coracle::os::signal::termination()?;
+    let stop = os::signal::termination()?;
     let options = cluster.options("feed")?.read_only(true);
     let connection = ClusterConnection::connect_with(&cluster.members, options)?;
     let mut end = FeedPlace::NEWEST;

@@ -3,16 +3,16 @@
 
 use std::path::Path;
 
-use coracle::archive::catalog::Recording;
-use coracle::archive::recovery;
-use coracle::cluster::recording_log;
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::files::Files as _;
-use coracle::wire::archive::catalog::{self, Frame, RecordingState};
-use coracle::wire::bytes::Reader;
-use coracle::wire::cluster::recording_log::{Entry, EntryKind};
-use coracle::wire::position::is_term_length;
+use archive::catalog::Recording;
+use archive::recovery;
+use cluster::recording_log;
+use os::files::OsFiles;
+use os::read_only;
+use runtime::files::Files as _;
+use wire::archive::catalog::{self, Frame, RecordingState};
+use wire::bytes::Reader;
+use wire::cluster::recording_log::{Entry, EntryKind};
+use wire::position::is_term_length;
 
 use crate::Failure;
 use crate::inspect::member::Member;
@@ -125,9 +125,9 @@ fn recording(bytes: &[u8], id: i64) -> Result<Option<Recording>, String> {
 mod tests {
     use std::sync::Arc;
 
-    use coracle::archive::catalog::Catalog;
-    use coracle::runtime::files::Files;
-    use coracle::wire::cluster::recording_log::ENTRY_ALIGNMENT;
+    use archive::catalog::Catalog;
+    use runtime::files::Files;
+    use wire::cluster::recording_log::ENTRY_ALIGNMENT;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! `coracle loss`: prints the loss report of a driver.
 
-use coracle::memory::loss_report::LossRecord;
-use coracle::runtime::utc::utc;
+use memory::loss_report::LossRecord;
+use runtime::utc::utc;
 use serde_json::{Value, json};
 
 use crate::Failure;

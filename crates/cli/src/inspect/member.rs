@@ -2,18 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster::directory::LOCK_FILE_NAME;
+use cluster::mark_file::LINK_FILE_NAME;
 use coracle::NodeOptions;
-use coracle::cluster::directory::LOCK_FILE_NAME;
-use coracle::cluster::mark_file::LINK_FILE_NAME;
-use coracle::monitor::{MarkFile, Observer, Place, Status, cluster_mark_files};
-use coracle::node::Settings;
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::Now;
-use coracle::runtime::files::Files as _;
-use coracle::runtime::lock_owners::LockOwners;
-use coracle::wire::cluster::mark::MARK_FILE_NAME;
-use coracle::wire::cnc;
+use host::monitor::{MarkFile, Observer, Place, Status, cluster_mark_files};
+use node::Settings;
+use os::files::OsFiles;
+use os::read_only;
+use runtime::Now;
+use runtime::files::Files as _;
+use runtime::lock_owners::LockOwners;
+use wire::cluster::mark::MARK_FILE_NAME;
+use wire::cnc;
 
 use crate::Failure;
 
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn a_free_lock_counts_as_released_only_by_its_last_owner() {
         let path = std::env::temp_dir().join(format!("coracle-lock-{}", std::process::id()));
-        let now = coracle::os::clock::now();
+        let now = os::clock::now();
         let lock = OsFiles.lock(&path).unwrap().unwrap();
         LockOwners::replace(&OsFiles, &*lock, &path, 700, now).unwrap();
         assert!(!has_released_lock(&path, 700, now.epoch_millis()));

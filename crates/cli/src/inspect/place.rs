@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use coracle::monitor::{Observer, Phase, Place, Status};
-use coracle::os;
+use host::monitor::{Observer, Phase, Place, Status};
 
 use crate::terminal::output;
 use crate::{Directory, Failure};

@@ -1,7 +1,7 @@
 //! `coracle rows`: prints rows of a running typed service as lines of JSON.
 
-use coracle::wire::cluster::tables::ROW;
 use coracle::{ClusterConnection, TableCopy};
+use wire::cluster::tables::ROW;
 
 use crate::Failure;
 use crate::terminal::connection_flags::ConnectionFlags;

@@ -2,11 +2,10 @@
 
 use std::fmt::Write as _;
 
-use coracle::directory::DriverDirectory;
-use coracle::memory::counters::CounterRecord;
-use coracle::os;
-use coracle::runtime::utc::utc;
-use coracle::runtime::{Nanos, Now};
+use connection::directory::DriverDirectory;
+use memory::counters::CounterRecord;
+use runtime::utc::utc;
+use runtime::{Nanos, Now};
 use serde_json::{Value, json};
 
 use crate::Failure;

@@ -1,7 +1,7 @@
 //! `coracle streams`: prints the publications and images of a driver, with their backlogs.
 
-use coracle::directory::DriverDirectory;
-use coracle::monitor::{Stream, streams};
+use connection::directory::DriverDirectory;
+use host::monitor::{Stream, streams};
 use serde_json::json;
 
 use crate::Failure;

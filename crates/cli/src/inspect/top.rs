@@ -6,9 +6,8 @@ mod screen;
 use std::io::IsTerminal as _;
 use std::path::Path;
 
-use coracle::monitor::{Observer, Status};
-use coracle::os;
-use coracle::runtime::Nanos;
+use host::monitor::{Observer, Status};
+use runtime::Nanos;
 
 use crate::Failure;
 use crate::control::remote::{RemoteFlags, statuses};

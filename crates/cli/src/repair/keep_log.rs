@@ -4,15 +4,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::backup::{self, Directories, NeededHole};
-use coracle::cluster::directory::LOCK_FILE_NAME;
-use coracle::cluster::identity;
-use coracle::cluster::loss::LossFile;
-use coracle::cluster::membership::MembershipFile;
-use coracle::consensus::{KnownMemberships, LeadershipTermId, LogIdentity, Loss, MemberId};
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files;
-use coracle::wire::position::Position;
+use cluster::directory::LOCK_FILE_NAME;
+use cluster::identity;
+use cluster::loss::LossFile;
+use cluster::membership::MembershipFile;
+use consensus::{KnownMemberships, LeadershipTermId, LogIdentity, Loss, MemberId};
+use host::backup::{self, Directories, NeededHole};
+use os::files::OsFiles;
+use runtime::files::Files;
+use wire::position::Position;
 
 use crate::Failure;
 use crate::inspect::log_end;
@@ -123,7 +123,7 @@ fn keep_only_this_member(
          that has one. To begin a new cluster, start all members with empty directories",
     )?;
     identity::check_archive(files, directory, archive)?;
-    let random = coracle::os::ports(None)?.seed;
+    let random = os::ports(None)?.seed;
     Ok(identity::keep_log(files, directory, member, Position(end), random)?)
 }
 
@@ -171,8 +171,8 @@ fn describe_possible_loss(
 
 #[cfg(test)]
 mod tests {
-    use coracle::cluster::membership::MembershipRecord;
-    use coracle::consensus::{Incarnation, Loss};
+    use cluster::membership::MembershipRecord;
+    use consensus::{Incarnation, Loss};
 
     use super::*;
 

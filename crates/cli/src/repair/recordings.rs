@@ -14,16 +14,15 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use archive::catalog::{CatalogEntry, CatalogReader, FILE_NAME};
+use archive::checksum::Checksum;
+use archive::directory::LOCK_FILE_NAME;
+use archive::writer::Store;
 use coracle::NodeOptions;
-use coracle::archive::catalog::{CatalogEntry, CatalogReader, FILE_NAME};
-use coracle::archive::checksum::Checksum;
-use coracle::archive::directory::LOCK_FILE_NAME;
-use coracle::archive::writer::Store;
-use coracle::monitor::MarkFile;
-use coracle::os;
-use coracle::os::files::OsFiles;
-use coracle::runtime::Now;
-use coracle::runtime::files::{FileLock, Files};
+use host::monitor::MarkFile;
+use os::files::OsFiles;
+use runtime::Now;
+use runtime::files::{FileLock, Files};
 
 use crate::Failure;
 use crate::inspect::member::LIVENESS_TIMEOUT_MS;

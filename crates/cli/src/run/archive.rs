@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use coracle::archive::Config;
-use coracle::properties::{GivenOptions, aeron, set_in_all};
-use coracle::runtime::Nanos;
-use coracle::runtime::event_log::EventOptions;
+use archive::Config;
 use coracle::{Archive, ArchiveThreadOptions};
+use host::properties::{GivenOptions, aeron, set_in_all};
+use runtime::Nanos;
+use runtime::event_log::EventOptions;
 
 use crate::Failure;
 use crate::run::properties::{self, PropertyFlags};
@@ -32,14 +32,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let parts = [
         Config::options(),
         ArchiveThreadOptions::options(),
-        coracle::client::Config::options(),
+        client::Config::options(),
         EventOptions::options(),
     ];
     let rows = parts.concat();
     if arguments.properties.options {
         return properties::list(&rows);
     }
-    let (mut config, mut client_config) = (Config::default(), coracle::client::Config::default());
+    let (mut config, mut client_config) = (Config::default(), client::Config::default());
     let (mut thread, mut events) = (ArchiveThreadOptions::default(), EventOptions::default());
     let mut given = GivenOptions::read(&arguments.properties.sources(), &aeron::ARCHIVE, rows)?;
     given.apply(|name, text| {
@@ -63,14 +63,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.properties.print_configuration {
         return Ok(());
     }
-    let stop = coracle::os::signal::termination()?;
-    let _event_log = coracle::os::event_log::start(&events)?;
+    let stop = os::signal::termination()?;
+    let _event_log = os::event_log::start(&events)?;
     let archive = Archive::launch_with(config, client_config, &thread)?;
     output::report(format_args!("archive in {}", archive.directory().display()));
-    coracle::os::systemd::notify("READY=1");
+    os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && archive.is_running() {
-        coracle::os::thread::sleep(POLL_INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
     archive.close()?;
     output::report(format_args!("archive closed"));

@@ -4,12 +4,12 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use coracle::properties::{GivenOptions, aeron, options_of_all, set_in_all};
-use coracle::runtime::Nanos;
-use coracle::runtime::config::{OptionRow, SettingError};
-use coracle::runtime::encryption::{Exposed, check_loopback};
-use coracle::runtime::event_log::EventOptions;
-use coracle::{Archive, ArchiveThreadOptions, Driver, archive, client, driver};
+use coracle::{Archive, ArchiveThreadOptions, Driver};
+use host::properties::{GivenOptions, aeron, options_of_all, set_in_all};
+use runtime::Nanos;
+use runtime::config::{OptionRow, SettingError};
+use runtime::encryption::{Exposed, check_loopback};
+use runtime::event_log::EventOptions;
 
 use crate::Failure;
 use crate::run::properties::{self, PropertyFlags};
@@ -93,19 +93,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     // The archive would refuse too, but only after the driver has created its files.
     let encryption = &config.driver.encryption;
     if encryption.mode.is_none() && encryption.key_file.is_none() {
-        check_loopback(config.archive.network_channels(), &*coracle::os::ports(None)?.network)
+        check_loopback(config.archive.network_channels(), &*os::ports(None)?.network)
             .map_err(|error| Exposed { has_secret: encryption.secret.is_set(), ..error })?;
     }
-    let stop = coracle::os::signal::termination()?;
-    let _event_log = coracle::os::event_log::start(&config.events)?;
+    let stop = os::signal::termination()?;
+    let _event_log = os::event_log::start(&config.events)?;
     let driver = Driver::launch(config.driver)?;
     let archive = Archive::launch_with(config.archive, config.client, &config.archive_thread)?;
     let (driver_path, archive_path) = (driver.directory().display(), archive.directory().display());
     output::report(format_args!("driver in {driver_path}, archive in {archive_path}"));
-    coracle::os::systemd::notify("READY=1");
+    os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() && archive.is_running() {
-        coracle::os::thread::sleep(POLL_INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
     let archive_result = archive.close();
     // If the driver has failed, the archive fails too, so the error of the driver is returned
@@ -127,7 +127,7 @@ mod tests {
         config.set("aeron.term.buffer.length", "64k").unwrap();
         config.set("aeron.archive.segment.file.length", "1m").unwrap();
         config.set("aeron.archive.idle.strategy", "yield").unwrap();
-        assert_eq!(config.archive_thread.idle, coracle::runtime::idle::IdleStrategy::Yield);
+        assert_eq!(config.archive_thread.idle, runtime::idle::IdleStrategy::Yield);
         assert_eq!(config.client.driver_timeout, Nanos::from_secs(7));
         assert_eq!(config.driver.terms.term_length, 64 << 10);
         assert_eq!(config.archive.storage.segment_file_length, 1 << 20);

@@ -16,14 +16,15 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use coracle::backup::Directories;
-use coracle::cluster::cluster_backup::{self, Keep, OVERTAKEN};
-use coracle::cluster::recording_log;
-use coracle::monitor::{EventFormat, ListenAddress, Monitor, MonitorOptions, Observer, Place};
-use coracle::node::{self, Config};
-use coracle::runtime::config::Setting as _;
-use coracle::runtime::{Halt, Nanos};
-use coracle::{BackupConfiguration, BackupFlags, Encryption, NodeOptions, os};
+use cluster::cluster_backup::{self, Keep, OVERTAKEN};
+use cluster::recording_log;
+use coracle::{Encryption, NodeOptions};
+use host::backup::Directories;
+use host::monitor::{EventFormat, ListenAddress, Monitor, MonitorOptions, Observer, Place};
+use host::{BackupConfiguration, BackupFlags};
+use node::Config;
+use runtime::config::Setting as _;
+use runtime::{Halt, Nanos};
 
 use crate::Failure;
 use crate::run::properties::{self, PropertyFlags};

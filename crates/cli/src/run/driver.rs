@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use coracle::Driver;
-use coracle::driver::Config;
-use coracle::properties::{GivenOptions, aeron, set_in_all};
-use coracle::runtime::Nanos;
-use coracle::runtime::event_log::EventOptions;
+use driver::Config;
+use host::properties::{GivenOptions, aeron, set_in_all};
+use runtime::Nanos;
+use runtime::event_log::EventOptions;
 
 use crate::Failure;
 use crate::run::properties::{self, PropertyFlags};
@@ -49,14 +49,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     if arguments.properties.print_configuration {
         return Ok(());
     }
-    let stop = coracle::os::signal::termination()?;
-    let _event_log = coracle::os::event_log::start(&events)?;
+    let stop = os::signal::termination()?;
+    let _event_log = os::event_log::start(&events)?;
     let driver = Driver::launch(config)?;
     output::report(format_args!("driver in {}", driver.directory().display()));
-    coracle::os::systemd::notify("READY=1");
+    os::systemd::notify("READY=1");
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) && driver.is_running() {
-        coracle::os::thread::sleep(POLL_INTERVAL);
+        os::thread::sleep(POLL_INTERVAL);
     }
     driver.close()?;
     output::report(format_args!("driver closed"));

@@ -3,9 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use clap::{Arg, ArgMatches, Command, Error};
-use coracle::gateway::{Gateway, GatewayOptions};
-use coracle::os;
-use coracle::runtime::Nanos;
+use host::gateway::{Gateway, GatewayOptions};
+use runtime::Nanos;
 
 use crate::Failure;
 use crate::terminal::connection_flags::ConnectionFlags;

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use coracle::monitor::{EventFormat, ListenAddress, Monitor, MonitorOptions, Observer};
-use coracle::os;
-use coracle::runtime::Nanos;
+use host::monitor::{EventFormat, ListenAddress, Monitor, MonitorOptions, Observer};
+use runtime::Nanos;
 
 use crate::Failure;
 use crate::terminal::output;

@@ -1,10 +1,10 @@
 //! `coracle node`: runs a node of a cluster in the foreground.
 
+use cluster_service::ClusteredService;
 use coracle::NodeConfiguration;
-use coracle::cluster_service::ClusteredService;
-pub(crate) use coracle::flags::NodeFlags as Arguments;
-use coracle::node::EchoService;
-use coracle::properties::Sources;
+pub(crate) use host::flags::NodeFlags as Arguments;
+use host::properties::Sources;
+use node::EchoService;
 use order_book::OrderBookService;
 
 use crate::Failure;
@@ -36,7 +36,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         return properties::list(&NodeConfiguration::options());
     }
     let mut configuration = configure(arguments)?;
-    coracle::monitor::console::set_format(configuration.event_format());
+    host::monitor::console::set_format(configuration.event_format());
     let names = configuration.keys().service_names();
     let services = names.iter().map(|name| service(name)).collect::<Result<Vec<_>, _>>()?;
     properties::report(&arguments.properties, &configuration.text(), configuration.given())?;
@@ -49,8 +49,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Some(_) => "standby".to_string(),
         None => format!("member {}", member.member_id),
     };
-    let stop = coracle::os::signal::termination()?;
-    let _event_log = coracle::os::event_log::start(&config.events)?;
+    let stop = os::signal::termination()?;
+    let _event_log = os::event_log::start(&config.events)?;
     let node = configuration.launch_unless(services, &stop)?;
     output::report(format_args!(
         "{title} of cluster {} runs {} in {}, driver in {}",
@@ -110,7 +110,7 @@ fn describe(names: &[String]) -> String {
 mod tests {
     use super::*;
     use clap::Parser;
-    use coracle::node::Threads;
+    use node::Threads;
 
     #[derive(Parser)]
     struct CommandLine {

@@ -1,8 +1,8 @@
 //! Prints the options of a long-running command, and warnings about them.
 
-pub(crate) use coracle::flags::PropertyFlags;
-use coracle::properties::GivenOptions;
-use coracle::runtime::config::OptionRow;
+pub(crate) use host::flags::PropertyFlags;
+use host::properties::GivenOptions;
+use runtime::config::OptionRow;
 
 use crate::Failure;
 use crate::terminal::output;

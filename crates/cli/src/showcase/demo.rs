@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let input = input(arguments)?;
-    let stop = coracle::os::signal::termination()?;
+    let stop = os::signal::termination()?;
     let demo = Demo::prepare(input, arguments.keep)?;
     demo.run(&stop)
 }
@@ -112,7 +112,7 @@ fn pacer(total: u64, rate: u64) -> Result<Pacer, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coracle::runtime::Nanos;
+    use runtime::Nanos;
 
     fn arguments(orders: Option<PathBuf>, rate: Option<u64>, duration: Option<u64>) -> Arguments {
         Arguments { orders, duration, rate, seed: 1, keep: false }

@@ -4,8 +4,8 @@
 use std::fmt;
 use std::io::{self, Write as _};
 
-use coracle::monitor::console;
-pub(crate) use coracle::runtime::event_log::printable;
+use host::monitor::console;
+pub(crate) use runtime::event_log::printable;
 use serde_json::Value;
 
 use crate::Failure;

@@ -146,7 +146,7 @@ fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) {
         if is_done() {
             return;
         }
-        coracle::os::thread::sleep(coracle::runtime::Nanos::from_millis(100));
+        os::thread::sleep(runtime::Nanos::from_millis(100));
     }
     panic!("timeout: {what}");
 }

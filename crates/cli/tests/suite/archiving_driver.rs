@@ -6,7 +6,7 @@
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
 
-use coracle::{ArchiveSession, archive_client, client};
+use coracle::ArchiveSession;
 
 #[test]
 fn driver_and_archive_run_in_one_process_with_one_property_file() {

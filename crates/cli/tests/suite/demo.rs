@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use coracle::os::process::terminate;
+use os::process::terminate;
 
 /// Starts the demo. Returns its process and its standard output.
 fn start(arguments: &[&str]) -> (Child, BufReader<ChildStdout>) {
@@ -68,8 +68,8 @@ fn a_demo_that_is_stopped_leaves_nothing_behind() {
 #[cfg(target_os = "linux")]
 #[test]
 fn no_node_outlives_a_demo_that_is_killed() {
-    use coracle::os::{clock, thread::sleep};
-    use coracle::runtime::Nanos;
+    use os::{clock, thread::sleep};
+    use runtime::Nanos;
 
     let (mut child, output) = start(&[]);
     let mut lines = output.lines().map(Result::unwrap);

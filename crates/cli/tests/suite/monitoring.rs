@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::time::{Duration, Instant};
 
-use coracle::cluster::counters::Gauge;
+use cluster::counters::Gauge;
+use consensus::Toggle;
 use coracle::cluster_control::ClusterControl;
-use coracle::consensus::Toggle;
-use coracle::memory::buffer::AtomicBuffer;
-use coracle::memory::loss_report::LossReport;
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files as _;
-use coracle::wire::position::{SessionId, StreamId};
+use memory::buffer::AtomicBuffer;
+use memory::loss_report::LossReport;
+use os::files::OsFiles;
+use runtime::files::Files as _;
 use serde_json::Value;
+use wire::position::{SessionId, StreamId};
 
 /// A temporary directory, which is the working directory of the processes that run in it.
 struct Host {

@@ -6,14 +6,12 @@ use std::net::UdpSocket;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
-use coracle::cluster::counters::Gauge;
-use coracle::cluster_client::{AdminResponseCode, FixedCredentials, SessionError};
-use coracle::directory::DriverDirectory;
-use coracle::runtime::Nanos;
-use coracle::wire::counters::CounterTypeId;
-use coracle::{
-    ArchiveSession, ClusterSession, ClusterSessionError, archive_client, client, cluster_client, os,
-};
+use cluster::counters::Gauge;
+use cluster_client::{AdminResponseCode, FixedCredentials, SessionError};
+use connection::directory::DriverDirectory;
+use coracle::{ArchiveSession, ClusterSession, ClusterSessionError};
+use runtime::Nanos;
+use wire::counters::CounterTypeId;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_coracle");
 const SECRET: &str = "open sesame";

@@ -6,10 +6,10 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::runtime::files::Files;
+use cluster::recording_log::RecordingLog;
+use coracle::ConnectOptions;
 use coracle::typed::{Client, Service};
-use coracle::{ConnectOptions, os};
+use runtime::files::Files;
 
 use crate::service::PROGRAM;
 
@@ -167,7 +167,7 @@ impl Members {
 
     pub(crate) fn counter(&self, id: usize, type_id: i32) -> i64 {
         let place = coracle::monitor::Place::find(&self.directory.join(format!("node{id}")));
-        let driver = coracle::directory::DriverDirectory::open(&place.unwrap().aeron_directory);
+        let driver = connection::directory::DriverDirectory::open(&place.unwrap().aeron_directory);
         driver.unwrap().counters().records().find(|it| it.type_id.0 == type_id).unwrap().value
     }
 }

@@ -53,7 +53,5 @@ pub use typed::{Field, Part, derived};
 /// [`run_service`](crate::run_service).
 #[must_use]
 pub fn run<S: Service>() -> ExitCode {
-    let mut program = crate::ServiceProgram::of_process();
-    program.is_typed = Some(true);
-    program.run(|| [Box::<Typed<S>>::default()])
+    host::run_typed_service(|| Box::<Typed<S>>::default())
 }

@@ -4,14 +4,10 @@
 
 use std::path::PathBuf;
 
-use coracle::archive_client::{
-    RecordingMatch, RecordingPosition, ReplayParameters, ReplicationParameters,
-};
+use archive_client::{RecordingMatch, RecordingPosition, ReplayParameters, ReplicationParameters};
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
-use coracle::{
-    Archive, ArchiveSession, ArchiveSessionError, archive, archive_client, client, driver, os,
-};
+use coracle::{Archive, ArchiveSession, ArchiveSessionError};
+use runtime::Nanos;
 
 const CHANNEL: &str = "aeron:ipc?term-length=64k";
 

@@ -3,12 +3,11 @@
 
 use std::path::PathBuf;
 
-use coracle::cluster::counters::Gauge;
+use cluster::counters::Gauge;
+use consensus::Toggle;
 use coracle::cluster_control::{ClusterControl, ControlError};
-use coracle::consensus::Toggle;
 use coracle::prelude::*;
-use coracle::wire::cluster::Role;
-use coracle::{client, driver, os};
+use wire::cluster::Role;
 
 #[test]
 fn a_request_changes_the_toggle_only_if_the_member_accepts_it() {

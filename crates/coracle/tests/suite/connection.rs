@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use coracle::archive_client::Secret;
+use archive_client::Secret;
+use consensus::Toggle;
 use coracle::cluster_control::ClusterControl;
 use coracle::connection::{ConnectionStatus, DriverChoice, Received};
-use coracle::consensus::Toggle;
-use coracle::node::{self, EchoService, Members, Settings};
 use coracle::service::{
     Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     Outbox, SnapshotWriter, Step,
 };
-use coracle::{ClusterConnection, ConnectOptions, ConnectionError, Driver, Node, driver};
+use coracle::{ClusterConnection, ConnectOptions, ConnectionError, Driver, Node};
+use node::{EchoService, Members, Settings};
 
 const WAIT: Duration = Duration::from_secs(60);
 

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use coracle::monitor::{ClusterState, Observer, Place, ServiceState, Status};
-use coracle::node::{Members, Settings, Threads};
-use coracle::runtime::Nanos;
 use coracle::service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
-use coracle::{ClusterSession, Node, client, cluster_client, os};
+use coracle::{ClusterSession, Node};
+use node::{Members, Settings, Threads};
+use runtime::Nanos;
 
 /// Does not return from a message while its flag is set.
 struct Hanging(Arc<AtomicBool>);

@@ -7,20 +7,18 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
-use coracle::cluster::authentication::AcceptAll;
-use coracle::cluster::counters::Gauge;
+use cluster::authentication::AcceptAll;
+use cluster::counters::Gauge;
+use consensus::Toggle;
 use coracle::cluster_control::ClusterControl;
-use coracle::consensus::Toggle;
-use coracle::node::{self, EchoService, Members, Relief, Settings, Threads};
-use coracle::runtime::invoker::Invoker;
-use coracle::runtime::{Halt, Nanos, Now};
 use coracle::service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
-use coracle::wire::position::StreamId;
-use coracle::wire::time::EpochNanos;
-use coracle::{
-    ClusterSession, Node, NodeStartError, ServiceContainer, Wait, client, cluster_client, os,
-};
+use coracle::{ClusterSession, Node, NodeStartError, ServiceContainer, Wait};
+use node::{EchoService, Members, Relief, Settings, Threads};
+use runtime::invoker::Invoker;
+use runtime::{Halt, Nanos, Now};
 use tracing::span;
+use wire::position::StreamId;
+use wire::time::EpochNanos;
 
 fn settings(directory: &Path, threads: Threads, base_port: u16) -> Settings {
     let members = Members::Hosts { hosts: vec!["127.0.0.1".to_string()], base_port };

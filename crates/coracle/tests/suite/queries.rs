@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle::connection::DriverChoice;
-use coracle::node::{Members, Settings};
 use coracle::service::{
     Cluster, ClusterSessionId, ClusteredService, Query, QueryError, SnapshotWriter, Step,
 };
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError, Node};
+use node::{Members, Settings};
 
 /// Stores the last message. A query returns it, followed by the query.
 #[derive(Default)]

@@ -5,17 +5,17 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use coracle::cluster::counters::Gauge;
-use coracle::cluster::fingerprints::{FORMAT, HOLDS};
+use cluster::counters::Gauge;
+use cluster::fingerprints::{FORMAT, HOLDS};
+use consensus::Toggle;
 use coracle::cluster_control::ClusterControl;
 use coracle::connection::DriverChoice;
-use coracle::consensus::Toggle;
-use coracle::node::{Members, Settings};
 use coracle::service::{
     Admission, Cluster, ClusterSessionId, ClusteredService, Deduplication, SnapshotWriter, Step,
 };
-use coracle::wire::cluster::Role;
-use coracle::{ClusterConnection, ConnectOptions, Node, os};
+use coracle::{ClusterConnection, ConnectOptions, Node};
+use node::{Members, Settings};
+use wire::cluster::Role;
 
 const REFUSAL: &str = "is not what the cluster has acknowledged";
 

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use coracle::node::{Members, Settings};
-use coracle::runtime::Nanos;
 use coracle::service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
-use coracle::wire::cluster::mark::{MARK_FILE_NAME, MarkFileHeader};
-use coracle::wire::message::Message as _;
-use coracle::{ClusterSession, Node, client, cluster_client};
+use coracle::{ClusterSession, Node};
+use node::{Members, Settings};
+use runtime::Nanos;
+use wire::cluster::mark::{MARK_FILE_NAME, MarkFileHeader};
+use wire::message::Message as _;
 
 /// Panics at every message, and counts the calls of `on_terminate`.
 struct Panicking(Arc<AtomicUsize>);

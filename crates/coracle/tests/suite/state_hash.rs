@@ -5,15 +5,15 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use connection::directory::DriverDirectory;
 use coracle::cluster_control::ClusterControl;
 use coracle::connection::DriverChoice;
-use coracle::directory::DriverDirectory;
 use coracle::monitor::Place;
-use coracle::node::{EchoService, Members, Settings};
-use coracle::runtime::Nanos;
 use coracle::service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
-use coracle::wire::cluster::Role;
 use coracle::{ClusterConnection, ConnectOptions, Node};
+use node::{EchoService, Members, Settings};
+use runtime::Nanos;
+use wire::cluster::Role;
 
 const BASE_PORT: u16 = 25_040;
 const SNAPSHOTS_TAKEN_ALONE: i32 = 913;

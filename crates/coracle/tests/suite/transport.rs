@@ -3,10 +3,10 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use coracle::directory::{DirectoryError, DriverDirectory};
+use connection::directory::{DirectoryError, DriverDirectory};
 use coracle::prelude::*;
-use coracle::runtime::{Halt, Nanos};
-use coracle::{ClientStartError, DriverStartError, client, driver, os};
+use coracle::{ClientStartError, DriverStartError};
+use runtime::{Halt, Nanos};
 
 /// The driver's directory of one test, removed at the end.
 struct TestDirectory(PathBuf);

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle::connection::{DriverChoice, ReportError};
-use coracle::node::{Members, Settings};
 use coracle::typed::{Client, ClientError, Context, QueryContext, Reports, Service, State, Typed};
 use coracle::{ConnectOptions, ConnectionError, Node, ReportCursor};
+use node::{Members, Settings};
 
 const WAIT: Duration = Duration::from_secs(60);
 

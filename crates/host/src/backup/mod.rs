@@ -6,7 +6,6 @@
 
 mod feed;
 #[cfg(feature = "upload")]
-#[doc(hidden)]
 pub mod image;
 mod log_scan;
 mod repair;
@@ -38,7 +37,6 @@ pub(crate) use restore::RESTORED_FILE_NAME;
 pub use restore::{Restored, restore};
 use snapshots::CheckedSnapshot;
 use stopped::Holdings;
-#[doc(hidden)]
 pub use stopped::{NeededHole, needed_hole};
 
 /// The directories of a copy, or of a member.
@@ -135,7 +133,6 @@ pub struct Contents {
     /// The files of the feed that `snapshots` name.
     pub feed: FeedFiles,
     /// The damaged recordings, each with a position from which a replay comes to the damage.
-    #[doc(hidden)]
     pub damaged_places: Vec<(i64, i64)>,
     /// The terms that begin before `end`, and that `recording.log` lacks.
     unrecorded_terms: Vec<TermRecord>,

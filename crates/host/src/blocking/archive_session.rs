@@ -72,10 +72,9 @@ impl From<ResponseReplayError> for ArchiveSessionError {
 /// A session with an archive, with methods that block.
 ///
 /// ```no_run
-/// use coracle::archive_client::{Config, ReplayParameters};
-/// use coracle::prelude::*;
-/// use coracle::{ArchiveSession, client};
-///
+/// # use archive_client::{Config, ReplayParameters};
+/// # use coracle_host::ArchiveSession;
+/// # use wire::position::StreamId;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let archive = ArchiveSession::connect(Config::default(), client::Config::default())?;
 /// let mut orders = archive.add_recorded_exclusive_publication("aeron:ipc", StreamId(10))?;
@@ -149,8 +148,8 @@ impl ArchiveSession {
     /// Makes any request of [`ArchiveClient`], and waits for the answer.
     ///
     /// ```no_run
-    /// # use coracle::{ArchiveSession, ArchiveSessionError};
-    /// # use coracle::prelude::Position;
+    /// # use coracle_host::{ArchiveSession, ArchiveSessionError};
+    /// # use wire::position::Position;
     /// # fn purge(archive: &ArchiveSession) -> Result<(), ArchiveSessionError> {
     /// let deleted = archive.request(|archive| archive.purge_segments(7, Position(1 << 27)))?;
     /// println!("{deleted} segments will be deleted");

@@ -16,8 +16,8 @@ use super::problem::Problem;
 use super::quota::{Quota, UNIT_BYTES};
 use super::turn::Turn;
 use super::{Shared, lock};
-use crate::ConnectionError;
-use crate::connection::PendingAnswer;
+use connection::ConnectionError;
+use connection::PendingAnswer;
 
 /// Each call leases at least this, so that a short answer always has room.
 const CALL_BYTES_MIN: usize = 1 << 10;

@@ -16,7 +16,8 @@ use super::problem::Problem;
 use super::routes::{Response, set, whole};
 use super::server::Peer;
 use super::{HEARTBEAT_INTERVAL, Shared, list};
-use crate::{ConnectionError, FeedError, FeedPlace, TableCopy};
+use cluster_client::{FeedError, FeedPlace, TableCopy};
+use connection::ConnectionError;
 
 /// The kernel of a consumer takes more data only when the consumer has read a large part of its
 /// buffer. One that reads slowly and steadily therefore seems to read nothing for minutes.

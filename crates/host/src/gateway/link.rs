@@ -11,8 +11,8 @@ use wire::numbered::envelope::Envelope;
 use super::access::ANONYMOUS;
 use super::problem::Problem;
 use super::{Shared, report};
-use crate::connection::ConnectionStatus;
-use crate::{ClusterConnection, ConnectOptions, ConnectionError};
+use connection::ConnectionStatus;
+use connection::{ClusterConnection, ConnectOptions, ConnectionError};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than an election, so that load balancers do not drop all gateways during one.

@@ -35,11 +35,11 @@ use runtime::Nanos;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
-use crate::ConnectOptions;
-use crate::connection::DriverChoice;
 pub use crate::options::gateway_options::GatewayOptions;
 use access::Access;
 use budget::Budget;
+use connection::ConnectOptions;
+use connection::DriverChoice;
 use users::Users;
 
 /// Proxies close connections that are silent for 30 s.
@@ -78,7 +78,7 @@ struct Shared {
 
 impl Gateway {
     /// Listens at once, and connects to the cluster in the background. `members` and `connect` are
-    /// those of [`ClusterConnection`](crate::ClusterConnection).
+    /// those of [`ClusterConnection`](connection::ClusterConnection).
     ///
     /// # Errors
     /// An option or a file is invalid, or the address is in use. Or other hosts could reach it

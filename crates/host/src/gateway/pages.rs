@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::body::Bytes;
 use wire::cluster::private_events::PrivateEvent;
 
-use crate::{FeedEvent, FeedPlace};
+use cluster_client::{FeedEvent, FeedPlace};
 
 /// It has the events of all callers, and serves each caller's without a copy.
 pub(super) struct Page {

@@ -2,7 +2,8 @@
 
 use cluster_service::QueryError;
 
-use crate::{ConnectionError, FeedError};
+use cluster_client::FeedError;
+use connection::ConnectionError;
 
 pub(super) struct Problem {
     pub(super) status: u16,

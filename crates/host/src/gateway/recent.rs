@@ -14,7 +14,8 @@ use super::access::Caller;
 use super::pages::Page;
 use super::problem::Problem;
 use super::{Shared, lock};
-use crate::{ConnectionError, FeedPlace};
+use cluster_client::FeedPlace;
+use connection::ConnectionError;
 
 /// Reads at a time, for consumers that are new or behind.
 const READS_MAX: usize = 16;

@@ -2,4 +2,4 @@
 
 pub mod cluster_control;
 
-pub use connection::directory;
+pub(crate) use connection::directory;

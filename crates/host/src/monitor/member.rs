@@ -236,7 +236,6 @@ impl<'a> MemberCounters<'a> {
 
 /// The part of a member's status that needs neither files nor the counters of streams, for callers
 /// that ask every millisecond.
-#[doc(hidden)]
 #[must_use]
 pub fn consensus_status(driver: &DriverDirectory, now: Now) -> Option<ConsensusStatus> {
     let counters = Counters::read(driver, |type_id| type_id >= Gauge::ModuleState.type_id());

@@ -11,7 +11,6 @@
 //! process that may read the files, and cannot delay messages.
 
 mod backup;
-#[doc(hidden)]
 pub mod console;
 mod counters;
 mod event_writer;
@@ -43,12 +42,9 @@ use event_writer::{EventWriter, RecentEvents};
 use http::Server;
 use routes::Routes;
 
-#[doc(hidden)]
 pub use marks::{MarkFile, cluster_mark_files, errors_in_mark_file, linked_directory};
-#[doc(hidden)]
 pub use member::consensus_status;
 pub use observer::Observer;
-#[doc(hidden)]
 pub use observer::is_member_ready;
 pub use options::{EventFormat, ListenAddress, MonitorOptions};
 pub use place::Place;

@@ -336,7 +336,6 @@ impl Observer {
 
 /// The verdict of `/ready` on a member whose parts all run, from its counters alone. Simulations
 /// have these counters, but no files of the operating system.
-#[doc(hidden)]
 #[must_use]
 pub fn is_member_ready(counters: &CountersReader, member_id: i32, now: Now) -> bool {
     let counters = Counters::copy(counters, |type_id| !UNUSED_STREAM_TYPES.contains(&type_id));
@@ -360,7 +359,7 @@ fn encryption_status(counters: &Counters) -> Option<EncryptionStatus> {
     let key = counters.newest(encryption::KEY_VALIDITY.type_id, &[]);
     Some(EncryptionStatus {
         is_required: counters.value(encryption::MODE.type_id, &[])?
-            == crate::Encryption::Require as i64,
+            == driver::config::Encryption::Require as i64,
         key: key.and_then(|it| it.label.rsplit(' ').next()).map(str::to_string),
         key_validity_s: key.map(|it| it.value / 1_000_000_000),
         unprotected_datagram_count: counters.value(encryption::UNPROTECTED.type_id, &[])?,

@@ -37,7 +37,6 @@ pub struct UploadStatus {
 
 impl UploadStatus {
     /// Replaces the file in the cluster directory of a backup. For the program `coracle`.
-    #[doc(hidden)]
     pub fn write(&self, cluster: &Path) -> io::Result<()> {
         let new = cluster.join(format!("{FILE_NAME}.new"));
         fs::write(&new, serde_json::to_vec(self)?)?;

@@ -43,7 +43,7 @@ pub struct BackupFlags {
     /// File with the key of the backup.
     pub key_file: Option<PathBuf>,
     /// Whether clear text is allowed.
-    pub encryption: Option<crate::Encryption>,
+    pub encryption: Option<driver::config::Encryption>,
 }
 
 /// All options of a backup, from all sources: the arguments of [`node::backup::launch_with`].

@@ -4,18 +4,10 @@ use driver::Config;
 
 /// Returns a warning if the driver's directory exists and `aeron.dir.warn.if.exists` is set. Call
 /// this before the driver starts, because the driver creates the directory.
-#[must_use]
-pub fn directory_warning(config: &Config) -> Option<String> {
+pub(crate) fn directory_warning(config: &Config) -> Option<String> {
     let directory = &config.directory;
     let must_warn = directory.warn_if_exists && directory.path.is_dir();
     must_warn.then(|| format!("warning: {} exists", directory.path.display()))
-}
-
-#[deprecated(note = "the driver uses all of its options: call directory_warning instead")]
-#[doc(hidden)]
-#[must_use]
-pub fn unused_options_warning(config: &Config) -> Option<String> {
-    directory_warning(config)
 }
 
 #[cfg(test)]

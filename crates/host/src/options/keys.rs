@@ -43,7 +43,7 @@ macro_rules! keys {
         }
 
         /// If two keys determine a property, the later one overrides the earlier one.
-        pub static KEYS: &[Key] = &[$(Key {
+        pub(crate) static KEYS: &[Key] = &[$(Key {
             name: stringify!($name),
             meaning: concat!($($doc),+).trim_ascii(),
             default: concat!($($default)?),
@@ -150,7 +150,7 @@ const NONE: &[&str] = &[];
 /// A row of the table.
 #[derive(Debug)]
 #[allow(missing_docs)]
-pub struct Key {
+pub(crate) struct Key {
     pub name: &'static str,
     pub meaning: &'static str,
     /// For the reader; empty if there is none.
@@ -171,7 +171,7 @@ pub struct Key {
 impl Key {
     /// The name in flags and in `--print-configuration`, where `service` also stands for several.
     #[must_use]
-    pub fn flag_name(&self) -> &'static str {
+    pub(crate) fn flag_name(&self) -> &'static str {
         if self.name == "services" { "service" } else { self.name }
     }
 

@@ -5,9 +5,9 @@ pub(crate) mod directory_warning;
 pub mod flags;
 #[cfg_attr(not(feature = "gateway"), allow(unreachable_pub))]
 pub(crate) mod gateway_options;
-pub mod keys;
+pub(crate) mod keys;
 pub(crate) mod node_configuration;
-pub mod node_options;
+pub(crate) mod node_options;
 pub(crate) mod own_name;
 pub(crate) mod port_warning;
 pub(crate) mod program_arguments;

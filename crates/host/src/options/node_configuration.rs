@@ -256,7 +256,6 @@ impl NodeConfiguration {
 }
 
 /// A warning if every user of this host may read or change a secret file of the node.
-#[doc(hidden)]
 #[must_use]
 pub fn exposed_secret(config: &Config) -> Option<String> {
     use std::os::unix::fs::PermissionsExt as _;

@@ -29,5 +29,4 @@ pub fn is_requested() -> bool {
 }
 
 /// The variables with which a program gets the folder of its tables on disk, and one for new files.
-#[doc(hidden)]
 pub const TABLE_FOLDERS: [&str; 2] = ["CORACLE_REPLAY_TABLES", "CORACLE_REPLAY_SCRATCH"];

@@ -19,12 +19,11 @@ use crate::options::program_arguments::{command, exit_code, is_restart};
 /// show. [`run_service`](crate::run_service) is the short form, for a program without a version.
 ///
 /// ```no_run
-/// use coracle::ServiceProgram;
-/// use coracle::node::EchoService;
-///
+/// # use coracle_host::ServiceProgram;
+/// # use node::EchoService as Ledger;
 /// fn main() -> std::process::ExitCode {
 ///     let program = ServiceProgram::new(env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"));
-///     program.run(|| [Box::<EchoService>::default()])
+///     program.run(|| [Box::<Ledger>::default()])
 /// }
 /// ```
 #[derive(Clone, Debug)]
@@ -33,6 +32,11 @@ pub struct ServiceProgram {
     version: String,
     /// `None` if only the services could tell, which `--print-configuration` does not create.
     pub(crate) is_typed: Option<bool>,
+}
+
+/// Like [`run_service`](crate::run_service), for a service that is known to be typed.
+pub fn run_typed_service(service: fn() -> Box<dyn ClusteredService>) -> ExitCode {
+    ServiceProgram { is_typed: Some(true), ..ServiceProgram::of_process() }.run(|| [service()])
 }
 
 impl ServiceProgram {

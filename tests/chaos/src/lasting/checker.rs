@@ -1,7 +1,7 @@
 //! Decides from what clients and monitors show whether a cluster is live and its health checks tell
 //! the truth. docs/internals/chaos.md, "Checks", has the rules. This module does no I/O.
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::health::{Answer, Reading};
 use super::seconds;

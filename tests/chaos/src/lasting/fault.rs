@@ -3,8 +3,8 @@
 use std::fmt;
 
 use clap::ValueEnum;
-use coracle::runtime::Nanos;
-use coracle::runtime::random::Rng;
+use runtime::Nanos;
+use runtime::random::Rng;
 
 use super::checker::Condition;
 use crate::member::{FOREVER, Part};

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use crate::network::address;
 use crate::nodes::MONITOR_PORT;
@@ -68,7 +68,7 @@ impl HealthReader {
                 let ask = |path| get(id, path).map_or(Answer::None, |it| Answer::parse(&it));
                 let reading = Reading { ready: ask("/ready"), health: ask("/health") };
                 *latest.lock().unwrap_or_else(PoisonError::into_inner) = reading;
-                coracle::os::thread::sleep(INTERVAL);
+                os::thread::sleep(INTERVAL);
             }
         })?;
         Ok(reader)

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use coracle::runtime::Nanos;
-use coracle::runtime::random::Rng;
+use runtime::Nanos;
+use runtime::random::Rng;
 
 use super::fault::Kind;
 use super::seconds;

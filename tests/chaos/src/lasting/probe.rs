@@ -4,8 +4,8 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use coracle::runtime::Nanos;
 use coracle::{ClusterConnection, ConnectOptions};
+use runtime::Nanos;
 
 /// The lengths of the requests in turn, in bytes. One of them needs more than one datagram.
 const LENGTHS: [usize; 4] = [16, 100, 3_000, 40];

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
+use os::clock;
+use runtime::Nanos;
 
 use super::checker::Checker;
 use super::seconds;

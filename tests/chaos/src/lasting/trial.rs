@@ -3,9 +3,9 @@
 
 use std::rc::Rc;
 
-use coracle::os::clock;
-use coracle::runtime::Nanos;
-use coracle::runtime::random::Rng;
+use os::clock;
+use runtime::Nanos;
+use runtime::random::Rng;
 
 use super::checker::{CLIENTS, Checker, Condition, Observation, Rule, Violation};
 use super::fault::{Fault, Kind};

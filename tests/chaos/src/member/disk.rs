@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::runtime::Nanos;
-use coracle::runtime::files::{Backing, Entry, File, FileLock, Files, Mapping, SyncKind};
-use coracle::wire::time::EpochNanos;
+use runtime::Nanos;
+use runtime::files::{Backing, Entry, File, FileLock, Files, Mapping, SyncKind};
+use wire::time::EpochNanos;
 
 use super::Delay;
 

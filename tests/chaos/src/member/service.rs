@@ -1,9 +1,9 @@
 //! An echo service that can be slow or hang.
 
-use coracle::node::EchoService;
 use coracle::service::{
     Cluster, ClusterSessionId, ClusteredService, Nanos, Query, QueryError, SnapshotWriter, Step,
 };
+use node::EchoService;
 
 use super::Delay;
 
@@ -53,7 +53,7 @@ impl ClusteredService for DelayedEcho {
         // repetitions, so they take no time. Only the count shows that a message is new, so the
         // delay follows the answer, and holds up the next message.
         if self.echo.messages() > count_before {
-            long_step_of(message).into_iter().for_each(coracle::os::thread::sleep);
+            long_step_of(message).into_iter().for_each(os::thread::sleep);
             self.delay.wait();
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
-use coracle::runtime::random::Rng;
+use runtime::random::Rng;
 
 use super::Outcome;
 use super::pieces::{Key, Piece};

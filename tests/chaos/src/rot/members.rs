@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-use coracle::cluster::retention::counters::SnapshotCounter;
+use cluster::retention::counters::SnapshotCounter;
+use coracle::ConnectOptions;
 use coracle::cluster_control::ClusterControl;
 use coracle::monitor::{Observer, Place, Status};
-use coracle::runtime::Nanos;
-use coracle::{ConnectOptions, os};
+use runtime::Nanos;
 
 use super::pieces::{self, Piece};
 use super::{Client, Outcome, ensure};

@@ -5,14 +5,14 @@ use std::hash::{DefaultHasher, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coracle::archive::catalog::{CatalogReader, Recording};
-use coracle::archive::writer::Store;
-use coracle::archive::{segment, tools};
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files;
-use coracle::wire::cluster::feed::{self, Mark};
-use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader};
+use archive::catalog::{CatalogReader, Recording};
+use archive::writer::Store;
+use archive::{segment, tools};
+use cluster::recording_log::RecordingLog;
+use os::files::OsFiles;
+use runtime::files::Files;
+use wire::cluster::feed::{self, Mark};
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader};
 
 use super::Outcome;
 

@@ -2,8 +2,8 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use coracle::runtime::random::Rng;
 use coracle::typed::{Context, Events, QueryContext, Service, State, Table};
+use runtime::random::Rng;
 
 /// A row has so many bytes of its command.
 const ROW_LENGTH: usize = 100;

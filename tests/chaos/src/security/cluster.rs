@@ -4,12 +4,11 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use coracle::cluster::retention::counters::SnapshotCounter;
-use coracle::directory::DriverDirectory;
+use cluster::retention::counters::SnapshotCounter;
+use connection::directory::DriverDirectory;
 use coracle::monitor::{Observer, Status};
-use coracle::os;
-use coracle::runtime::Nanos;
-use coracle::wire::counters::CounterTypeId;
+use runtime::Nanos;
+use wire::counters::CounterTypeId;
 
 use super::{Outcome, ensure};
 use crate::network::namespace;
@@ -136,7 +135,7 @@ impl Cluster {
     }
 
     pub(super) fn check_executed(&self, sent: u64) -> Outcome {
-        let executed = |id| self.counter(id, CounterTypeId(coracle::node::echo::GAUGE_TYPE));
+        let executed = |id| self.counter(id, CounterTypeId(node::echo::GAUGE_TYPE));
         until(&format!("{sent} executions"), || {
             (0..3).all(|id| executed(id) == sent.cast_signed())
         })?;

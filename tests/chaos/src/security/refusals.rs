@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use coracle::cluster_client::AdminResponseCode;
+use cluster_client::AdminResponseCode;
+use connection::directory::DriverDirectory;
 use coracle::connection::ConnectionStatus;
-use coracle::directory::DriverDirectory;
 use coracle::prelude::*;
-use coracle::runtime::Nanos;
-use coracle::wire::cluster::ingress::SessionMessageHeader;
-use coracle::wire::cluster::operator;
-use coracle::wire::cluster::peer::RequestVote;
-use coracle::wire::cluster::query::encode_into;
-use coracle::{
-    ArchiveSession, ClusterSession, ConnectOptions, archive_client, client, cluster_client, driver,
-};
+use coracle::{ArchiveSession, ClusterSession, ConnectOptions};
+use runtime::Nanos;
+use wire::cluster::ingress::SessionMessageHeader;
+use wire::cluster::operator;
+use wire::cluster::peer::RequestVote;
+use wire::cluster::query::encode_into;
 
 use super::cluster::{Cluster, HOSTS, until};
 use super::traffic::Traffic;

@@ -7,8 +7,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use coracle::connection::Received;
-use coracle::runtime::Nanos;
-use coracle::{ClusterConnection, ConnectOptions, os};
+use coracle::{ClusterConnection, ConnectOptions};
+use runtime::Nanos;
 
 use super::cluster::HOSTS;
 use super::{Outcome, ensure};

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle::runtime::random::Rng;
-use coracle::wire::sealed;
+use runtime::random::Rng;
 use socket2::{Domain, Protocol, Socket, Type};
+use wire::sealed;
 
 use super::Outcome;
 

@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use coracle::connection::DriverChoice;
 use coracle::typed::{Client, Context, Data, DiskTable, Events, QueryContext, Service, State};
-use coracle::wire::numbered::envelope::Envelope;
 use coracle::{ConnectOptions, FeedPlace};
 use serde::{Deserialize, Serialize};
+use wire::numbered::envelope::Envelope;
 
 const ROWS_PER_QUERY: usize = 100;
 const LOAD_THREADS: u64 = 4;

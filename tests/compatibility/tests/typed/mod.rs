@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use coracle::cluster::recording_log::RecordingLog;
+use cluster::recording_log::RecordingLog;
 
 use crate::node::{self, Node};
 
@@ -18,7 +18,7 @@ const ROUNDED: &str = "0.9452706955539223";
 fn start(port: u16, snapshot_count: usize) -> Node {
     let prepare = |directory: &Path| {
         node::copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("data/typed/node"), directory);
-        let (files, cluster) = (coracle::os::ports(None).unwrap().files, directory.join("cluster"));
+        let (files, cluster) = (os::ports(None).unwrap().files, directory.join("cluster"));
         let (mut log, _) = RecordingLog::open(&files, &cluster, true).unwrap();
         let mut snapshots = log.snapshots();
         snapshots.sort_by_key(|it| it.position);

@@ -58,7 +58,7 @@ impl SimulationRun {
         let (id, now) = (i32::try_from(member).unwrap_or_default(), self.world.now(state.host));
         state.id.is_some_and(|process| self.world.halts(process).is_empty())
             && counters::open(&self.ports_of(member), DRIVER_DIRECTORY)
-                .is_ok_and(|counters| coracle::monitor::is_member_ready(&counters, id, now))
+                .is_ok_and(|counters| host::monitor::is_member_ready(&counters, id, now))
     }
 
     /// Checks each member when it is first ready after a start of its services.

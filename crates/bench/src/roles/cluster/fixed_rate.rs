@@ -3,9 +3,8 @@
 
 use std::path::Path;
 
-use coracle::os;
-use coracle::runtime::{Nanos, Now};
 use hdrhistogram::Histogram;
+use runtime::{Nanos, Now};
 
 use super::schedule::Schedule;
 use super::{ECHO_TIMEOUT, Sessions};

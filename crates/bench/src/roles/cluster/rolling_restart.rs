@@ -3,12 +3,11 @@
 
 use std::path::Path;
 
-use coracle::cluster::counters::Gauge;
-use coracle::cluster_client::{ClusterClient, SessionError};
+use cluster::counters::Gauge;
+use cluster_client::{ClusterClient, SessionError};
+use consensus::ElectionState;
 use coracle::cluster_control::ClusterControl;
-use coracle::consensus::ElectionState;
-use coracle::os;
-use coracle::runtime::{Nanos, Now};
+use runtime::{Nanos, Now};
 
 use super::{START_TIMEOUT, Sessions, launch_member};
 use crate::Failure;

@@ -1,6 +1,6 @@
 //! [`Schedule`]: when the messages of a client with a fixed rate are due.
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 const SECOND_NS: i64 = 1_000_000_000;
 

@@ -7,14 +7,14 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::cluster::recording_log::{FILE_NAME, RecordingLog};
-use coracle::consensus::newest_snapshot;
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::files::{Files, SyncKind, write_all_at};
-use coracle::runtime::wal::WalFile;
-use coracle::wire::cluster::recording_log::EntryKind;
+use cluster::recording_log::{FILE_NAME, RecordingLog};
+use consensus::newest_snapshot;
+use os::files::OsFiles;
+use os::read_only;
+use runtime::files::{Files, SyncKind, write_all_at};
+use runtime::wal::WalFile;
 use serde_json::{Value, json};
+use wire::cluster::recording_log::EntryKind;
 
 use super::{LockedMember, cluster_directory};
 use crate::Failure;

@@ -1,24 +1,23 @@
 //! Commands that read the counters of a running member, or send it requests.
 
-use coracle::client::{Config, CounterTypeId, FragmentAssembler, OfferError};
-use coracle::cluster::control::Request;
-use coracle::cluster::counters::Gauge;
-use coracle::cluster_control::{ClusterControl, ControlError, role_name, toggle_name};
-use coracle::consensus::{ElectionState, Toggle};
-use coracle::memory::counters::Counter;
-use coracle::os;
-use coracle::runtime::utc::utc;
-use coracle::runtime::{Nanos, Now};
-use coracle::wire::cluster::Role;
-use coracle::wire::cluster::operator::Outcome;
-use coracle::wire::cluster::service::{
+use client::{Config, CounterTypeId, FragmentAssembler, OfferError};
+use cluster::control::Request;
+use cluster::counters::Gauge;
+use consensus::{ElectionState, Toggle};
+use coracle::{Client, Wait as _};
+use host::cluster_control::{ClusterControl, ControlError, role_name, toggle_name};
+use memory::counters::Counter;
+use runtime::utc::utc;
+use runtime::{Nanos, Now};
+use serde_json::{Value, json};
+use wire::cluster::Role;
+use wire::cluster::operator::Outcome;
+use wire::cluster::service::{
     ClusterMember, ClusterMembersExtendedResponse, ClusterMembersQuery, ToService,
 };
-use coracle::wire::counters::state;
-use coracle::wire::message::Message as _;
-use coracle::wire::position::StreamId;
-use coracle::{Client, Wait as _};
-use serde_json::{Value, json};
+use wire::counters::state;
+use wire::message::Message as _;
+use wire::position::StreamId;
 
 use crate::control::Answer;
 use crate::inspect::describe;

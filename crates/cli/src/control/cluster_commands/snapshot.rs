@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use coracle::archive::catalog::CatalogReader;
-use coracle::archive::tools::{self, FrameReader};
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::runtime::files::Files;
-use coracle::wire::cluster::snapshot::SnapshotRecord;
-use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
+use archive::catalog::CatalogReader;
+use archive::tools::{self, FrameReader};
+use cluster::recording_log::RecordingLog;
+use runtime::files::Files;
 use serde_json::{Value, json};
+use wire::cluster::snapshot::SnapshotRecord;
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
 
 use super::cluster_directory;
 use crate::Failure;

@@ -2,14 +2,14 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use archive::catalog::{Catalog, Recording};
 use clap::Parser as _;
-use coracle::archive::catalog::{Catalog, Recording};
-use coracle::cluster::mark_file::{HeaderContext, MarkFile, header};
-use coracle::cluster::recording_log::{FILE_NAME, RecordingLog};
-use coracle::consensus::{LeadershipTermId, RecordingId, SnapshotEntry};
-use coracle::runtime::files::Files;
-use coracle::wire::position::Position;
+use cluster::mark_file::{HeaderContext, MarkFile, header};
+use cluster::recording_log::{FILE_NAME, RecordingLog};
+use consensus::{LeadershipTermId, RecordingId, SnapshotEntry};
+use runtime::files::Files;
 use serde_json::{Value, json};
+use wire::position::Position;
 
 use super::*;
 use crate::terminal::output::NegativeResult;
@@ -60,7 +60,7 @@ impl Fixture {
             log.append_snapshot(Position(0), &[part(-1), part(0)]).unwrap();
         }
         log.settle().unwrap();
-        let config = coracle::cluster::config::Config::default();
+        let config = cluster::config::Config::default();
         let context = HeaderContext {
             aeron_directory: "/no/driver",
             archive_stream_id: 10,

@@ -1,10 +1,10 @@
 //! `coracle cluster transfer-leadership`: asks the leader to hand over to a follower.
 
-use coracle::cluster::control::{Request, UNKNOWN};
-use coracle::consensus::MemberId;
-use coracle::runtime::Nanos;
-use coracle::wire::cluster::operator::Outcome;
+use cluster::control::{Request, UNKNOWN};
+use consensus::MemberId;
+use runtime::Nanos;
 use serde_json::json;
+use wire::cluster::operator::Outcome;
 
 use super::live::report_change;
 use crate::Failure;

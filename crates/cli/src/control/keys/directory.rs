@@ -8,11 +8,11 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::files::{FileLock, lock_with_retries};
-use coracle::runtime::identity::Identity;
-use coracle::security::{Authority, FILE_LENGTH_MAX, KeyFile};
+use os::files::OsFiles;
+use os::read_only;
+use runtime::files::{FileLock, lock_with_retries};
+use runtime::identity::Identity;
+use security::{Authority, FILE_LENGTH_MAX, KeyFile};
 
 use super::helm;
 use crate::Failure;

@@ -1,7 +1,7 @@
 //! The keys of a cluster as values of the Helm chart (docs/operating/kubernetes.md, "Keys").
 
-use coracle::runtime::identity::{Identity, Role};
-use coracle::security::KeyFile;
+use runtime::identity::{Identity, Role};
+use security::KeyFile;
 use serde_json::Value;
 
 /// The file in the directory of the keys.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use coracle::replay::StateText;
+use host::replay::StateText;
 
 use super::event_line;
 use super::pass::{Build, Pass};

@@ -4,9 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use coracle::replay::{Batch, EventText, RulesState, StateText, WORKER_FLAG, Worker, WorkerError};
-use coracle::wire::cluster::fingerprint::{Failed, Fingerprint};
-use coracle::wire::message::Message as _;
+use host::replay::{Batch, EventText, RulesState, StateText, WORKER_FLAG, Worker, WorkerError};
+use wire::cluster::fingerprint::{Failed, Fingerprint};
+use wire::message::Message as _;
 
 use super::source::{Messages, Source};
 use crate::Failure;
@@ -65,7 +65,7 @@ impl<'a> Pass<'a> {
         for build in builds {
             let (mut command, (shelf, scratch)) = (build.command()?, &source.tables);
             let folders = [&**shelf].into_iter().chain(scratch.as_ref().map(|it| it.path()));
-            command.envs(coracle::replay::TABLE_FOLDERS.into_iter().zip(folders));
+            command.envs(host::replay::TABLE_FOLDERS.into_iter().zip(folders));
             let worker = Worker::spawn(command, &source.start).and_then(|mut worker| {
                 source.failed.iter().try_for_each(|at| worker.fail(*at))?;
                 source.skipped.iter().try_for_each(|at| worker.skip(*at)).map(|()| worker)

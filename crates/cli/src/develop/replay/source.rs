@@ -7,25 +7,25 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use archive::catalog::{CatalogReader, Recording};
+use archive::tools::{self, FrameReader};
+use archive::writer::Store;
+use cluster::identity;
+use cluster::recording_log::{FILE_NAME, RecordingLog};
+use cluster_service::managed::read_skips;
+use consensus::SnapshotEntry;
 use coracle::NodeOptions;
-use coracle::archive::catalog::{CatalogReader, Recording};
-use coracle::archive::tools::{self, FrameReader};
-use coracle::archive::writer::Store;
-use coracle::cluster::identity;
-use coracle::cluster::recording_log::{FILE_NAME, RecordingLog};
-use coracle::cluster_service::managed::read_skips;
-use coracle::consensus::SnapshotEntry;
-use coracle::replay::ReplayStart;
-use coracle::runtime::files::Files;
-use coracle::wire::archive::catalog::RecordingState;
-use coracle::wire::cluster::files::tables_folder;
-use coracle::wire::cluster::fingerprint::{Failed, SnapshotFingerprint};
-use coracle::wire::cluster::log::Log;
-use coracle::wire::cluster::query::encode_into;
-use coracle::wire::cluster::rules::{Signal, revision_of};
-use coracle::wire::cluster::snapshot::{SnapshotMark, SnapshotMarker, SnapshotRecord};
-use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
-use coracle::wire::message::Message as _;
+use host::replay::ReplayStart;
+use runtime::files::Files;
+use wire::archive::catalog::RecordingState;
+use wire::cluster::files::tables_folder;
+use wire::cluster::fingerprint::{Failed, SnapshotFingerprint};
+use wire::cluster::log::Log;
+use wire::cluster::query::encode_into;
+use wire::cluster::rules::{Signal, revision_of};
+use wire::cluster::snapshot::{SnapshotMark, SnapshotMarker, SnapshotRecord};
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, flags};
+use wire::message::Message as _;
 
 use super::Arguments;
 use crate::Failure;
@@ -171,7 +171,7 @@ impl Source {
         }
         Ok(match self.log()?.next()?.map(|(_, message)| Log::decode(message)) {
             Some(Ok(Some(Log::NewLeadershipTermEvent(event)))) => event.app_version.0,
-            _ => coracle::cluster::config::APP_VERSION.0,
+            _ => cluster::config::APP_VERSION.0,
         })
     }
 

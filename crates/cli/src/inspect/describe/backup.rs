@@ -1,8 +1,8 @@
 //! The text of `coracle describe` for a backup or a standby.
 
-use coracle::cluster::cluster_backup::read_members;
-use coracle::monitor::{BackupStatus, Place, Status, UploadStatus};
-use coracle::runtime::utc::utc;
+use cluster::cluster_backup::read_members;
+use host::monitor::{BackupStatus, Place, Status, UploadStatus};
+use runtime::utc::utc;
 
 use crate::Failure;
 use crate::inspect::log_end;

@@ -1,6 +1,6 @@
 //! The lines of `coracle describe` about the feeds.
 
-use coracle::monitor::Status;
+use host::monitor::Status;
 
 /// Empty if no service has events.
 pub(super) fn describe(status: &Status) -> String {

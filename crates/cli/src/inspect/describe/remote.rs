@@ -1,9 +1,8 @@
 //! `coracle describe --key-file`: the state of all members, from any host.
 
-use coracle::connection::remote::{Description, RemoteCluster};
-use coracle::monitor::Status;
-use coracle::os;
-use coracle::runtime::Nanos;
+use connection::remote::{Description, RemoteCluster};
+use host::monitor::Status;
+use runtime::Nanos;
 use serde_json::json;
 
 use super::{Arguments, WAIT_INTERVAL, counters, encryption, health, leadership};

@@ -1,6 +1,6 @@
 //! The lines of `coracle describe` about the size of the state.
 
-use coracle::monitor::Status;
+use host::monitor::Status;
 
 use crate::inspect::stat::group_digits;
 use crate::terminal::output::printable;

@@ -1,6 +1,6 @@
 //! The line of `coracle describe` for a member that joins its cluster from a snapshot.
 
-use coracle::monitor::Join;
+use host::monitor::Join;
 
 pub(super) fn describe(join: &Join) -> String {
     let Join { phase, position, source_member_id: source, .. } = join;
@@ -21,7 +21,7 @@ pub(super) fn describe(join: &Join) -> String {
 
 #[cfg(test)]
 mod tests {
-    use coracle::wire::cluster::snapshot_join::JoinPhase;
+    use wire::cluster::snapshot_join::JoinPhase;
 
     use super::*;
 

@@ -1,11 +1,10 @@
 //! Checks the volume and the state of the feeds.
 
-use coracle::monitor::{FeedStatus, Observer};
-use coracle::node::Config;
-use coracle::os;
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files as _;
-use coracle::runtime::snapshot_files::FILE_LENGTH_MAX;
+use host::monitor::{FeedStatus, Observer};
+use node::Config;
+use os::files::OsFiles;
+use runtime::files::Files as _;
+use runtime::snapshot_files::FILE_LENGTH_MAX;
 
 use super::Verdict;
 

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use coracle::node::{Config, Idle, Threads};
-use coracle::os;
+use node::{Config, Idle, Threads};
 
 use super::{Verdict, read_kernel_file};
 
@@ -13,7 +12,7 @@ const SLOW_CLOCK_SOURCES: [&str; 4] = ["hpet", "acpi_pm", "jiffies", "xen"];
 /// Checks that the clock is fast to read, and was not set back. `directory` is the cluster
 /// directory, whose mark file shows when the member has last run.
 pub(super) fn check_clock(directory: &Path) -> Verdict {
-    let mark_file = directory.join(coracle::wire::cluster::mark::MARK_FILE_NAME);
+    let mark_file = directory.join(wire::cluster::mark::MARK_FILE_NAME);
     let modified = mark_file.metadata().and_then(|file| file.modified()).ok();
     let modified = modified.and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
     let now_s = os::clock::now().epoch_millis() / 1000;

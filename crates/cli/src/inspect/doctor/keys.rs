@@ -1,8 +1,7 @@
 //! Checks the key of a node, and whether it protects the wire.
 
-use coracle::driver::config::Encryption;
-use coracle::node::Config;
-use coracle::os;
+use driver::config::Encryption;
+use node::Config;
 
 use super::Verdict;
 use crate::control::keys::WARNING_S;

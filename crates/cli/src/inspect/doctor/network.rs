@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::ToSocketAddrs as _;
 
-use coracle::cluster::members::{self, ClusterMember};
-use coracle::node::Config;
+use cluster::members::{self, ClusterMember};
+use node::Config;
 
 use super::{Verdict, read_kernel_file};
 
@@ -37,7 +37,7 @@ pub(super) fn check_names(config: &Config) -> Verdict {
         return Verdict::Warning(format!("the hosts of other members have no address: {others}"));
     }
     let ok = || Verdict::Ok("the hosts of all members have addresses".to_string());
-    coracle::own_name_warning(config).map_or_else(ok, |text| as_warning(&text))
+    host::own_name_warning(config).map_or_else(ok, |text| as_warning(&text))
 }
 
 /// Checks that this member's ports are free. Skips that check if `is_running` is true, because the
@@ -58,7 +58,7 @@ pub(super) fn check_ports(config: &Config, is_running: bool) -> Verdict {
     }
     let text = if is_running { "the node runs, and uses its ports" } else { "all ports are free" };
     let ok = || Verdict::Ok(text.to_string());
-    coracle::port_warning(config).map_or_else(ok, |text| as_warning(&text))
+    host::port_warning(config).map_or_else(ok, |text| as_warning(&text))
 }
 
 /// The verdict for a warning that a node prints at its start.

@@ -4,14 +4,13 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use coracle::cluster::retention::counters::SnapshotCounter;
-use coracle::cluster::rules::RULES;
-use coracle::cluster_control::ClusterControl;
-use coracle::node::Config;
-use coracle::os;
-use coracle::os::files::OsFiles;
-use coracle::runtime::Nanos;
-use coracle::runtime::files::Files as _;
+use cluster::retention::counters::SnapshotCounter;
+use cluster::rules::RULES;
+use host::cluster_control::ClusterControl;
+use node::Config;
+use os::files::OsFiles;
+use runtime::Nanos;
+use runtime::files::Files as _;
 
 use super::{Verdict, read_kernel_file};
 
@@ -53,7 +52,7 @@ pub(super) fn check_shared_memory(config: &Config) -> Verdict {
     match file_system_of(path) {
         // No warning if the driver's directory has the files of an earlier run: they already occupy
         // a part of the needed space, so less has to be free.
-        _ if free < needed && !directory.join(coracle::wire::cnc::FILE_NAME).exists() => {
+        _ if free < needed && !directory.join(wire::cnc::FILE_NAME).exists() => {
             Verdict::Warning(format!("{text}: make room, or set term_length"))
         }
         Some(kind) if kind != "tmpfs" => Verdict::Warning(format!(
@@ -85,7 +84,7 @@ pub(super) fn check_growth(config: &Config) -> Verdict {
         ClusterControl::open(&config.driver.directory.path, config.cluster.member.cluster_id);
     let value = |type_id| control.as_ref().ok()?.value_of_type(type_id);
     let logged = value(SnapshotCounter::LoggedKeep.type_id());
-    match coracle::growth_warning(config, value(RULES.type_id).map(|_| true), logged != Some(0)) {
+    match host::growth_warning(config, value(RULES.type_id).map(|_| true), logged != Some(0)) {
         Some(text) => Verdict::Warning(text),
         None => {
             let count = logged.unwrap_or_else(|| config.cluster.snapshots.keep.into());

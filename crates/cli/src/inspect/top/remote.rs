@@ -4,8 +4,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use coracle::monitor::Status;
-use coracle::os;
+use host::monitor::Status;
 
 /// Time limit for connecting, and again for receiving the response.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coracle::monitor::{ConsensusStatus, Follower, Phase, Status};
-use coracle::runtime::utc::utc;
+use host::monitor::{ConsensusStatus, Follower, Phase, Status};
+use runtime::utc::utc;
 
 use crate::inspect::stat::group_digits;
 use crate::terminal::output::printable;

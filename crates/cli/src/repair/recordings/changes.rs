@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::archive::catalog::{Catalog, CatalogEntry};
-use coracle::archive::checksum::Checksum;
-use coracle::archive::segment::{self, Segment};
-use coracle::archive::tools;
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files;
-use coracle::wire::archive::catalog::RecordingState;
+use archive::catalog::{Catalog, CatalogEntry};
+use archive::checksum::Checksum;
+use archive::segment::{self, Segment};
+use archive::tools;
+use os::files::OsFiles;
+use runtime::files::Files;
 use serde_json::json;
+use wire::archive::catalog::RecordingState;
 
 use super::listing::state_name;
 use super::{LockedArchive, ReadOnlyFiles, entries, store};

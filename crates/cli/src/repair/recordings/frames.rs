@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::archive::catalog::CatalogEntry;
-use coracle::archive::checksum::Checksum;
-use coracle::archive::tools::{self, FrameReader, ReadError, VerifyOptions};
-use coracle::archive::writer::Store;
-use coracle::wire::archive::catalog::RecordingState;
-use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType};
+use archive::catalog::CatalogEntry;
+use archive::checksum::Checksum;
+use archive::tools::{self, FrameReader, ReadError, VerifyOptions};
+use archive::writer::Store;
 use serde_json::{Value, json};
+use wire::archive::catalog::RecordingState;
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType};
 
 use super::listing::state_name;
 use super::{ReadOnlyFiles, entries, store};

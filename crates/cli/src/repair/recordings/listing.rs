@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use coracle::archive::catalog::{CatalogEntry, CatalogReader};
-use coracle::directory::DriverDirectory;
-use coracle::memory::error_log::ErrorRecord;
-use coracle::runtime::utc::utc;
-use coracle::wire::archive::STORAGE_VERSION;
-use coracle::wire::archive::catalog::RecordingState;
+use archive::catalog::{CatalogEntry, CatalogReader};
+use connection::directory::DriverDirectory;
+use memory::error_log::ErrorRecord;
+use runtime::utc::utc;
 use serde_json::{Value, json};
+use wire::archive::STORAGE_VERSION;
+use wire::archive::catalog::RecordingState;
 
 use super::{ReadOnlyFiles, entries, read_mark};
 use crate::Failure;

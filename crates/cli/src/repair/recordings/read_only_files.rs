@@ -6,10 +6,10 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::EpochNanos;
-use coracle::runtime::files::{Entry, File, FileLock, Files, Mapping, SyncKind};
+use os::files::OsFiles;
+use os::read_only;
+use runtime::EpochNanos;
+use runtime::files::{Entry, File, FileLock, Files, Mapping, SyncKind};
 
 /// The files of this host, opened for reading only. This also works on a read-only mount. Every
 /// change is an error, except a store to a mapping, which succeeds but never reaches the file.

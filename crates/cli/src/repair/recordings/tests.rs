@@ -1,15 +1,13 @@
 use std::fs;
 
+use archive::catalog::{Catalog, Recording};
+use archive::tools::ReadError;
+use archive::writer::Writer;
 use clap::Parser as _;
-use coracle::archive::catalog::{Catalog, Recording};
-use coracle::archive::tools::ReadError;
-use coracle::archive::writer::Writer;
-use coracle::wire::archive::catalog::{
-    HEADER_LENGTH, RECORDING_ID_OFFSET, RecordingState, STATE_OFFSET,
-};
-use coracle::wire::frame::{DataHeader, FrameType, flags};
-use coracle::wire::position::{SessionId, StreamId, TermId};
 use serde_json::{Value, json};
+use wire::archive::catalog::{HEADER_LENGTH, RECORDING_ID_OFFSET, RecordingState, STATE_OFFSET};
+use wire::frame::{DataHeader, FrameType, flags};
+use wire::position::{SessionId, StreamId, TermId};
 
 use super::*;
 use crate::terminal::output::NegativeResult;

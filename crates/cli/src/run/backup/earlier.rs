@@ -9,12 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io, thread};
 
-use coracle::backup::{self, Directories};
-use coracle::cluster::cluster_backup::{KEEP_FILE_NAME, Keep, MEMBERS_FILE_NAME, OVERTAKEN};
-use coracle::os::files::OsFiles;
-use coracle::os::{self, clock};
-use coracle::runtime::Nanos;
-use coracle::runtime::files::{Files, create_durable_directory};
+use cluster::cluster_backup::{KEEP_FILE_NAME, Keep, MEMBERS_FILE_NAME, OVERTAKEN};
+use host::backup::{self, Directories};
+use os::clock;
+use os::files::OsFiles;
+use runtime::Nanos;
+use runtime::files::{Files, create_durable_directory};
 
 use crate::Failure;
 use crate::repair::recordings::ReadOnlyFiles;

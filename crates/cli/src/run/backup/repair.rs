@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coracle::backup;
-use coracle::runtime::files::Files;
+use host::backup;
+use runtime::files::Files;
 
 use super::{CopySelector, directories_of_node};
 use crate::Failure;

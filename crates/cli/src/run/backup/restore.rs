@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coracle::backup::{self, Limit};
-use coracle::runtime::EpochNanos;
-use coracle::runtime::files::Files;
+use host::backup::{self, Limit};
+use runtime::EpochNanos;
+use runtime::files::Files;
 
 use super::store_flags::DownloadFlags;
 use super::{CopySelector, directories_of_node, s3, time};

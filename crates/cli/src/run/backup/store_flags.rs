@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use coracle::runtime::config::{Interval, Setting as _};
+use runtime::config::{Interval, Setting as _};
 
 /// How to reach the store.
 #[derive(clap::Args, Clone)]

@@ -1,7 +1,7 @@
 //! Parses the time at which a restore stops.
 
-use coracle::runtime::EpochNanos;
-use coracle::runtime::utc::utc;
+use runtime::EpochNanos;
+use runtime::utc::utc;
 
 /// Parses a time in the format of RFC 3339, or milliseconds since 1970. A time without a zone is
 /// refused: a guess could restore to the wrong hour.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use coracle::backup::{self, Contents, CopyError, Directories, FeedFiles, Point};
-use coracle::cluster::directory::LOCK_FILE_NAME;
-use coracle::os::files::OsFiles;
-use coracle::os::read_only;
-use coracle::runtime::files::{Files, SyncKind};
-use coracle::runtime::utc::utc;
+use cluster::directory::LOCK_FILE_NAME;
+use host::backup::{self, Contents, CopyError, Directories, FeedFiles, Point};
+use os::files::OsFiles;
+use os::read_only;
+use runtime::files::{Files, SyncKind};
+use runtime::utc::utc;
 use serde_json::{Value, json};
 
 use super::store_flags::DownloadFlags;

@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use coracle::backup::{Contents, CopyError, Directories, Limit, Restored};
-use coracle::cluster::cluster_backup::Keep;
+use cluster::cluster_backup::Keep;
+use host::backup::{Contents, CopyError, Directories, Limit, Restored};
 
 use super::store_flags::{DownloadFlags, StoreFlags, UploadFlags};
 use crate::Failure;
@@ -33,7 +33,7 @@ impl Uploads {
         match self.0 {}
     }
 
-    pub(super) fn start(self, _: coracle::monitor::Place) -> Result<Self, Failure> {
+    pub(super) fn start(self, _: host::monitor::Place) -> Result<Self, Failure> {
         match self.0 {}
     }
 }

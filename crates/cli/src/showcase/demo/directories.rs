@@ -5,8 +5,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::Files as _;
+use os::files::OsFiles;
+use runtime::files::Files as _;
 
 use crate::terminal::output;
 

@@ -6,12 +6,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use coracle::cluster_control::ClusterControl;
-use coracle::consensus::Toggle;
-use coracle::directory::DriverDirectory;
-use coracle::os::clock;
-use coracle::os::process::{bind_to_parent, terminate};
-use coracle::runtime::Nanos;
+use connection::directory::DriverDirectory;
+use consensus::Toggle;
+use host::cluster_control::ClusterControl;
+use os::clock;
+use os::process::{bind_to_parent, terminate};
+use runtime::Nanos;
 
 use super::directories::DemoDirectories;
 use super::script::MEMBERS;
@@ -151,7 +151,7 @@ impl Nodes {
         let mut killed = Vec::new();
         for node in &mut self.nodes {
             while node.is_running() && clock::now().mono < deadline {
-                coracle::os::thread::sleep(Nanos::from_millis(5));
+                os::thread::sleep(Nanos::from_millis(5));
             }
             if node.is_running() {
                 killed.push(node.id);

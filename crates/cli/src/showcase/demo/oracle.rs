@@ -3,10 +3,10 @@
 
 use std::collections::VecDeque;
 
-use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
 use order_book::book::{OrderBook, Trade};
 use order_book::command::{Outcome, Report};
+use runtime::Nanos;
 
 use crate::showcase::orders::source::Request;
 

@@ -1,6 +1,6 @@
 //! Determines when each order of the demo has to be sent.
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 /// Spreads requests evenly over time.
 #[derive(Clone, Copy, Debug)]

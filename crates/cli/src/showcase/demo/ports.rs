@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
-use coracle::runtime::network::{Network, SocketOptions};
+use runtime::network::{Network, SocketOptions};
 
 /// The range in which free ports are searched. It ends below 32768, because Linux assigns the ports
 /// from there on to sockets that request port 0.
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn a_port_that_is_in_use_is_not_found() {
-        let network = coracle::os::ports(None).unwrap().network;
+        let network = os::ports(None).unwrap().network;
         let first = find(&*network, 1, 500).unwrap()[0];
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, first));
         let _held = network.bind(&SocketOptions::at(address)).unwrap();

@@ -3,8 +3,8 @@
 
 use std::fmt::Write as _;
 
-use coracle::runtime::Nanos;
 use hdrhistogram::Histogram;
+use runtime::Nanos;
 
 use super::oracle::{Latencies, Totals};
 use super::script::{IN_FLIGHT_MIN, MEMBERS, Milestones};

@@ -3,15 +3,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use client::Client;
+use cluster_client::{ClusterClient, Config, ExactlyOnce, ExactlyOnceOptions, NoCredentials};
 use coracle::Driver;
-use coracle::client::Client;
-use coracle::cluster_client::{
-    ClusterClient, Config, ExactlyOnce, ExactlyOnceOptions, NoCredentials,
-};
-use coracle::os::clock;
-use coracle::os::thread::sleep;
-use coracle::runtime::{Nanos, Now, Ports};
 use order_book::command::{COMMAND_LENGTH_MAX, Command};
+use os::clock;
+use os::thread::sleep;
+use runtime::{Nanos, Now, Ports};
 
 use super::directories::DemoDirectories;
 use super::nodes::{HOST, Nodes, PORTS, ingress_endpoints};
@@ -82,7 +80,7 @@ impl Demo {
     pub(crate) fn prepare(input: Input, keep: bool) -> Result<Self, Failure> {
         let started = clock::now().mono;
         let directories = DemoDirectories::create("demo", keep)?;
-        let system = coracle::os::ports(None)?;
+        let system = os::ports(None)?;
         let ports = ports::find(&*system.network, PORTS, system.seed)?;
         let (driver, client) = start_client(&directories, &system, &ports)?;
         let mut nodes = Nodes::new(std::env::current_exe()?, &directories, &ports);
@@ -318,12 +316,12 @@ fn start_client(
     ports: &[u16],
 ) -> Result<(Driver, ExactlyOnce), Failure> {
     let directory = directories.driver("client");
-    let mut options = coracle::driver::Config::default();
+    let mut options = driver::Config::default();
     options.directory.path.clone_from(&directory);
     options.set("aeron.term.buffer.length", "1m")?;
     options.set("aeron.counters.buffer.length", "1m")?;
     let driver = Driver::launch_on(options, system)?;
-    let options = coracle::client::Config { directory, ..Default::default() };
+    let options = client::Config { directory, ..Default::default() };
     let mut connecting = Client::connect(options, system, clock::now());
     let client = loop {
         match connecting.poll(clock::now())? {

@@ -6,7 +6,7 @@
 //!       -> Down -> CatchUp -> Drain -> Compare -> Done
 //! ```
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::status::{Book, Status};
 

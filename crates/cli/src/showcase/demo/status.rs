@@ -1,8 +1,8 @@
 //! State of a member and its service, read from the counters of its node.
 
-use coracle::client::CounterTypeId;
-use coracle::directory::DriverDirectory;
-use coracle::monitor::{Phase, consensus_status};
+use client::CounterTypeId;
+use connection::directory::DriverDirectory;
+use host::monitor::{Phase, consensus_status};
 use order_book::service::{GAUGE_TYPE, GAUGES};
 
 /// State of a member at one moment.
@@ -63,7 +63,7 @@ impl Default for Status {
 impl Status {
     /// Reads the counters in a driver's directory.
     pub(crate) fn read(directory: &DriverDirectory) -> Self {
-        let Some(consensus) = consensus_status(directory, coracle::os::clock::now()) else {
+        let Some(consensus) = consensus_status(directory, os::clock::now()) else {
             return Self::default();
         };
         let counters = directory.counters();
@@ -113,7 +113,7 @@ fn book_of(gauges: [Option<i64>; GAUGES.len()]) -> Option<Book> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coracle::cluster::counters::{Gauge, RECOVERY_TYPE};
+    use cluster::counters::{Gauge, RECOVERY_TYPE};
     use coracle::{Client, Driver, Wait as _};
 
     #[test]
@@ -147,12 +147,12 @@ mod tests {
     fn the_counters_of_a_driver_are_read_by_their_types() {
         let directories =
             crate::showcase::demo::directories::DemoDirectories::create("status", false).unwrap();
-        let mut options = coracle::driver::Config::default();
+        let mut options = driver::Config::default();
         options.directory.path = directories.driver("counters");
         options.set("aeron.counters.buffer.length", "1m").unwrap();
         let driver = Driver::launch(options).unwrap();
         let directory = driver.directory().to_path_buf();
-        let options = coracle::client::Config { directory, ..Default::default() };
+        let options = client::Config { directory, ..Default::default() };
         let client = Client::connect(options).unwrap();
         let mut key = [0; 32];
         key[8..16].copy_from_slice(&64_000_i64.to_le_bytes());

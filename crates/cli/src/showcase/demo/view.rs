@@ -3,7 +3,7 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
-use coracle::runtime::Nanos;
+use runtime::Nanos;
 
 use super::script::{MEMBERS, Stage};
 use super::status::Status;

@@ -3,10 +3,10 @@
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use coracle::cluster_service::cluster::GaugeId;
-use coracle::cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
-use coracle::node::echo::{GAUGE, GAUGE_TYPE};
+use cluster_service::cluster::GaugeId;
+use cluster_service::{Cluster, ClusterSessionId, ClusteredService, SnapshotWriter, Step};
 use coracle::{Node, NodeOptions};
+use node::echo::{GAUGE, GAUGE_TYPE};
 use serde_json::Value;
 
 use super::Machines;

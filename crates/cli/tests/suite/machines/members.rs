@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::thread::JoinHandle;
 
-use coracle::runtime::Nanos;
-use coracle::{ClusterConnection, ConnectOptions, os};
+use coracle::{ClusterConnection, ConnectOptions};
+use runtime::Nanos;
 
 use super::Machines;
 

@@ -12,11 +12,11 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 
-use coracle::directory::DriverDirectory;
-use coracle::node::echo;
-use coracle::runtime::Nanos;
-use coracle::wire::counters::CounterTypeId;
-use coracle::{ClusterSession, client, cluster_client, os};
+use connection::directory::DriverDirectory;
+use coracle::ClusterSession;
+use node::echo;
+use runtime::Nanos;
+use wire::counters::CounterTypeId;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_coracle");
 const TIMEOUT: Nanos = Nanos::from_secs(60);

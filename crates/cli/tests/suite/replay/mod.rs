@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-use coracle::archive::catalog::Catalog;
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::node::{Members, Settings};
-use coracle::os::files::OsFiles;
-use coracle::runtime::Nanos;
-use coracle::runtime::files::Files;
-use coracle::{ClusterSession, Node, client, cluster_client};
+use archive::catalog::Catalog;
+use cluster::recording_log::RecordingLog;
+use coracle::{ClusterSession, Node};
+use node::{Members, Settings};
+use os::files::OsFiles;
+use runtime::Nanos;
+use runtime::files::Files;
 use services::{Reminder, program};
 
 const CORACLE: &str = env!("CARGO_BIN_EXE_coracle");

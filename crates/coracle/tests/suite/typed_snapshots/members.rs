@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use coracle::cluster::counters::Gauge;
-use coracle::cluster::recording_log::RecordingLog;
-use coracle::cluster::rules::{COMMON, CONTROL, RULES};
+use cluster::counters::Gauge;
+use cluster::recording_log::RecordingLog;
+use cluster::rules::{COMMON, CONTROL, RULES};
+use connection::directory::DriverDirectory;
+use consensus::{ElectionState, Toggle};
 use coracle::cluster_control::ClusterControl;
-use coracle::consensus::{ElectionState, Toggle};
-use coracle::directory::DriverDirectory;
-use coracle::os::files::OsFiles;
-use coracle::runtime::Nanos;
-use coracle::runtime::files::Files;
 use coracle::typed::{Client, Context, Previous, QueryContext, Service, State, Typed};
-use coracle::{ConnectOptions, Node, NodeOptions, os};
+use coracle::{ConnectOptions, Node, NodeOptions};
+use os::files::OsFiles;
+use runtime::Nanos;
+use runtime::files::Files;
 
 #[derive(Default, State)]
 pub(super) struct Sum<const RULES: u32, const HAS_PREVIOUS: bool> {

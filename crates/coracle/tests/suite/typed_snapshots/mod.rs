@@ -4,9 +4,7 @@
 
 mod members;
 
-use coracle::cluster::retention::counters::SnapshotCounter::{
-    LogStart, LoggedKeep, Purges, Removed,
-};
+use cluster::retention::counters::SnapshotCounter::{LogStart, LoggedKeep, Purges, Removed};
 use coracle::cluster_control::ClusterControl;
 use members::{Members, Sum, until};
 

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle::backup::{self, Contents, CopyError, Directories, Limit, Restored, image};
-use coracle::cluster::cluster_backup::Keep;
-use coracle::os::files::OsFiles;
-use coracle::runtime::config::Setting as _;
-use coracle::runtime::files::{FileLock, Files, lock_with_retries};
-use coracle::runtime::utc::utc;
-use coracle::runtime::{EpochNanos, Nanos};
+use cluster::cluster_backup::Keep;
+use host::backup::{self, Contents, CopyError, Directories, Limit, Restored, image};
+use os::files::OsFiles;
+use runtime::config::Setting as _;
+use runtime::files::{FileLock, Files, lock_with_retries};
+use runtime::utc::utc;
+use runtime::{EpochNanos, Nanos};
 use s3::{Backup, Client, ClientOptions, Error, History, Point, Target};
 use serde_json::{Value, json};
 

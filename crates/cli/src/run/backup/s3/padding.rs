@@ -9,10 +9,10 @@ use std::io::{self, BufReader, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use coracle::archive::checksum::Checksum;
-use coracle::wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, SESSION_ID_OFFSET};
-use coracle::wire::position::FRAME_ALIGNMENT;
+use archive::checksum::Checksum;
 use s3::Patch;
+use wire::frame::{DATA_HEADER_LENGTH, DataHeader, FrameType, SESSION_ID_OFFSET};
+use wire::position::FRAME_ALIGNMENT;
 
 const SUMS_OFFSET: u64 = 16;
 const SEGMENT_BYTES_PER_SUM_BYTE: u64 = 8;

@@ -8,14 +8,14 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
-use coracle::backup::image::{self, Part, Reader};
-use coracle::backup::{self, Directories};
-use coracle::cluster::cluster_backup::Keep;
-use coracle::cluster::directory::LOCK_FILE_NAME;
-use coracle::monitor::{Observer, Place, UploadStatus};
-use coracle::os::clock;
-use coracle::os::files::OsFiles;
-use coracle::runtime::files::lock_with_retries;
+use cluster::cluster_backup::Keep;
+use cluster::directory::LOCK_FILE_NAME;
+use host::backup::image::{self, Part, Reader};
+use host::backup::{self, Directories};
+use host::monitor::{Observer, Place, UploadStatus};
+use os::clock;
+use os::files::OsFiles;
+use runtime::files::lock_with_retries;
 use s3::{Error, Image, Point, Pruned, Retention, SourceFile, Uploader};
 
 use super::padding;

@@ -1,4 +1,4 @@
-use coracle::consensus::Role;
+use consensus::Role;
 
 use super::*;
 
