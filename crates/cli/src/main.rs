@@ -4,6 +4,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)] // The program prints to the terminal.
 
 mod control;
+mod copy;
 mod develop;
 mod inspect;
 mod repair;

@@ -16,6 +16,9 @@ use archive::{segment, tools};
 use cluster::identity;
 use cluster::recording_log::RecordingLog;
 use consensus::{LogIdentity, RecordingId};
+use host::backup::snapshots::{self, CheckedSnapshot};
+use host::backup::tables::TableCheck;
+use host::backup::{feed, find_log, log_scan, read_catalog, read_recording_log};
 use os::files::OsFiles;
 use runtime::files::Files;
 use serde::{Deserialize, Serialize};
@@ -24,12 +27,9 @@ use wire::archive::catalog::RecordingState;
 use wire::cluster::TimeUnit;
 use wire::cluster::files::{Span, feed_folder, tables_folder};
 
-pub use super::restore::reserve;
+pub(crate) use super::restore::reserve;
 use super::restore::{cut_log, is_state_file, open_catalog, own_names};
-use super::snapshots::{self, CheckedSnapshot};
-use super::stopped::Holdings;
-use super::tables::TableCheck;
-use super::{CopyError, Directories, Limit, Point, Scope, feed, find_log, io_error, log_scan};
+use super::{CopyError, Directories, Holdings, Limit, Point, Scope, io_error};
 
 /// The backup changes its files while they are read, so a problem counts only if it stays.
 const ATTEMPTS_MAX: usize = 3;
@@ -41,26 +41,25 @@ const SUMS_OUTDATED_AFTER: Duration = Duration::from_secs(10);
 
 /// Files that restore each point from `start` to `end`.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 #[allow(missing_docs)]
-pub struct Image {
+pub(crate) struct Image {
     /// See [`Reader::history`].
-    pub history: String,
+    pub(crate) history: String,
     /// The history from which this one has branched.
-    pub parent: Option<String>,
-    pub start: Point,
-    pub end: Point,
+    pub(crate) parent: Option<String>,
+    pub(crate) start: Point,
+    pub(crate) end: Point,
     /// The argument of [`assemble`].
-    pub description: Value,
-    pub parts: Vec<Part>,
+    pub(crate) description: Value,
+    pub(crate) parts: Vec<Part>,
     /// Why the image ends before the end of the copy.
-    pub damage: Option<String>,
+    pub(crate) damage: Option<String>,
 }
 
 /// A file of an image. `path` is relative to the directory of a backup.
 #[derive(Clone, Debug)]
 #[allow(missing_docs)]
-pub enum Part {
+pub(crate) enum Part {
     /// A small file, with its content.
     Bytes { path: String, bytes: Vec<u8> },
     /// A file of `length` bytes that has `range` of `source`, and zeros elsewhere. These bytes
@@ -77,7 +76,7 @@ struct Description {
 }
 
 /// Makes images of one copy, and remembers what it has found intact.
-pub struct Reader {
+pub(crate) struct Reader {
     files: Arc<dyn Files>,
     copy: Directories,
     tables: TableCheck,
@@ -99,7 +98,7 @@ struct IntactLog {
 impl Reader {
     /// `files` need not allow writes.
     #[must_use]
-    pub fn new(files: Arc<dyn Files>, copy: Directories) -> Self {
+    pub(crate) fn new(files: Arc<dyn Files>, copy: Directories) -> Self {
         let (tables, snapshots) = (TableCheck::new(&copy.cluster), BTreeMap::new());
         Self { files, copy, tables, snapshots, feed: Default::default(), log: None }
     }
@@ -108,7 +107,7 @@ impl Reader {
     ///
     /// # Errors
     /// [`CopyError::Unusable`] while the copy has no log.
-    pub fn history(&self) -> Result<String, CopyError> {
+    pub(crate) fn history(&self) -> Result<String, CopyError> {
         let own = Holdings::read(&self.files, &self.copy)?;
         Ok(history(self.identity()?, &own.log))
     }
@@ -118,7 +117,7 @@ impl Reader {
     ///
     /// # Errors
     /// See [`CopyError`].
-    pub fn image_from(&mut self, position: Option<i64>) -> Result<Image, CopyError> {
+    pub(crate) fn image_from(&mut self, position: Option<i64>) -> Result<Image, CopyError> {
         let mut result = self.read(position);
         for _ in 1..ATTEMPTS_MAX {
             if result.as_ref().is_ok_and(|image| image.damage.is_none()) {
@@ -383,12 +382,12 @@ fn length_of_sums(segment: &Path, sums: &Path) -> io::Result<Option<u64>> {
 ///
 /// # Errors
 /// See [`CopyError`].
-pub fn assemble(directory: &Path, description: &Value) -> Result<Directories, CopyError> {
+pub(crate) fn assemble(directory: &Path, description: &Value) -> Result<Directories, CopyError> {
     let invalid = |error| CopyError::Unusable(format!("invalid description of a backup: {error}"));
     let description = Description::deserialize(description).map_err(invalid)?;
     let (copy, files) = (Directories::within(directory), Arc::new(OsFiles) as Arc<dyn Files>);
-    let recordings = super::read_catalog(&OsFiles, &copy.archive)?;
-    let log = find_log(&super::read_recording_log(&files, &copy.cluster)?, &recordings, &copy)?;
+    let recordings = read_catalog(&OsFiles, &copy.archive)?;
+    let log = find_log(&read_recording_log(&files, &copy.cluster)?, &recordings, &copy)?;
     cut_archive(&copy.archive, log, &description).map_err(io_error(&copy.archive))?;
     cut_recording_log(&files, &copy.cluster, &description).map_err(io_error(&copy.cluster))?;
     Ok(copy)

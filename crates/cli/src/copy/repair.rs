@@ -13,17 +13,16 @@ use consensus::{LeadershipTermId, LogIdentity, SnapshotEntry, TermRecord};
 use os::files::OsFiles;
 use runtime::files::Files;
 
-use super::stopped::{Holdings, lock};
-use super::{CopyError, Directories, Limit, Scope, examine, feed, io_error};
+use super::stopped::lock;
+use super::{CopyError, Directories, Holdings, Limit, Scope, examine, feed, io_error};
 
 /// The result of a repair. Each text names one part of the member's data.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Repaired {
+pub(crate) struct Repaired {
     /// What was taken from the copy.
-    pub repaired: Vec<String>,
+    pub(crate) repaired: Vec<String>,
     /// What the member still lacks.
-    pub missing: Vec<String>,
+    pub(crate) missing: Vec<String>,
 }
 
 /// Repairs the log, the snapshots and the feed of a member from `copy`. The member must not run;
@@ -32,7 +31,7 @@ pub struct Repaired {
 ///
 /// # Errors
 /// See [`CopyError`]. What the copy cannot give is in the result instead.
-pub fn repair(
+pub(crate) fn repair(
     files: &Arc<dyn Files>,
     copy: &Directories,
     member: &Directories,

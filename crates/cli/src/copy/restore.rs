@@ -19,6 +19,7 @@ use archive::tools;
 use cluster::cluster_backup::{KEEP_FILE_NAME, RESTORING_FILE_NAME, STOP_FILE_NAME};
 use cluster::directory::LOCK_FILE_NAME;
 use consensus::RecordingId;
+use host::backup::RESTORED_FILE_NAME;
 use os::files::OsFiles;
 use runtime::files::{Files, create_durable_directory, lock_with_retries};
 use runtime::snapshot_files::put_back_some;
@@ -27,17 +28,13 @@ use wire::cluster::node_state::FILE_NAME as NODE_STATE_FILE;
 
 use super::{Contents, CopyError, Directories, Limit, Scope, examine, io_error, tables};
 
-/// The file in the cluster directory that names the copy and the point of a complete restore.
-pub(crate) const RESTORED_FILE_NAME: &str = "restored.txt";
-
 /// The result of a restore.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Restored {
+pub(crate) struct Restored {
     /// What was taken from the copy. Snapshots with damage were left out.
-    pub contents: Contents,
+    pub(crate) contents: Contents,
     /// False if the same restore had been completed before.
-    pub is_changed: bool,
+    pub(crate) is_changed: bool,
 }
 
 /// Fills the empty directories `target` with the part of `copy` up to `limit`. The backup must not
@@ -46,7 +43,7 @@ pub struct Restored {
 /// # Errors
 /// See [`CopyError`]. No node starts in `target` until the same call has succeeded, unless the
 /// error came before the first change.
-pub fn restore(
+pub(crate) fn restore(
     files: &Arc<dyn Files>,
     copy: &Directories,
     target: &Directories,
@@ -108,8 +105,8 @@ pub fn restore(
 ///
 /// # Errors
 /// See [`CopyError`].
-#[cfg(feature = "upload")]
-pub fn reserve(target: &Directories) -> Result<(), CopyError> {
+#[allow(dead_code)] // TEMP
+pub(crate) fn reserve(target: &Directories) -> Result<(), CopyError> {
     // Only `restore` can tell whether a completed restore is the same one.
     let record = fs::read_to_string(target.cluster.join(RESTORED_FILE_NAME)).unwrap_or_default();
     if state_of(target, &record)? != TargetState::Empty {
@@ -324,7 +321,7 @@ fn check_result(
     target: &Directories,
     expected: &Contents,
 ) -> Result<(), CopyError> {
-    let found = examine(files, target, Scope::All(Limit::End))?.with_feed(files, target)?;
+    let found = super::verify(files, target)?;
     let has_files = |(service_id, spans): (&i32, &BTreeSet<_>)| {
         spans.is_empty() || found.feed.spans.get(service_id).is_some_and(|it| spans.is_subset(it))
     };

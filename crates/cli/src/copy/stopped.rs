@@ -1,70 +1,33 @@
-//! Reads what a stopped member has, and cuts its log at a hole for `coracle keep-log`.
+//! Locks the directories of a stopped member, and cuts its log at a hole for `coracle keep-log`.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use archive::catalog::Recording;
-use archive::tools::{self, ReadError};
-use archive::writer::Store;
+use archive::tools;
 use cluster::recording_log::RecordingLog;
-use consensus::{RecordingId, SnapshotEntry, TermRecord, newest_snapshot};
+use consensus::newest_snapshot;
 use os::files::OsFiles;
 use runtime::files::{FileLock, Files};
 
 use super::restore::{cut_log, in_use, open_catalog};
-use super::{CopyError, Directories, find_log, io_error, read_catalog, read_recording_log, store};
+use super::{CopyError, Directories, Holdings, io_error};
 
-/// The recordings of a member or a copy.
-#[derive(Clone)]
-pub(super) struct Holdings {
-    pub(super) store: Store,
-    pub(super) log: Recording,
-    pub(super) terms: Vec<TermRecord>,
-    pub(super) snapshots: Vec<SnapshotEntry>,
-    pub(super) recordings: Vec<Recording>,
-}
-
-impl Holdings {
-    pub(super) fn read(files: &Arc<dyn Files>, place: &Directories) -> Result<Self, CopyError> {
-        let recording_log = read_recording_log(files, &place.cluster)?;
-        let recordings = read_catalog(&**files, &place.archive)?;
-        let log = find_log(&recording_log, &recordings, place)?;
-        let (terms, snapshots) = (recording_log.terms(), recording_log.snapshots());
-        Ok(Self { store: store(files, &place.archive), log, terms, snapshots, recordings })
-    }
-
-    /// The same, with only the snapshots in these recordings.
-    #[cfg(feature = "upload")]
-    pub(super) fn with_snapshots(&self, ids: &[RecordingId]) -> Self {
-        let mut own = self.clone();
-        own.snapshots.retain(|entry| ids.contains(&entry.recording_id));
-        own
-    }
-
-    pub(super) fn recording(&self, id: RecordingId) -> Option<&Recording> {
-        self.recordings.iter().find(|recording| recording.id == id.0)
-    }
-
-    pub(super) fn unreadable(&self) -> impl FnOnce(ReadError) -> CopyError {
-        |error| io_error(&self.store.directory)(io::Error::other(error))
-    }
-
-    /// The position of the newest snapshot that has all its parts, and no hole.
-    fn newest_intact_snapshot(&self) -> Option<i64> {
-        let mut entries = self.snapshots.clone();
-        let last_service = entries.iter().map(|entry| entry.service_id).max()?;
-        let service_count = usize::try_from(last_service + 1).unwrap_or(0).max(1);
-        loop {
-            let position = newest_snapshot(&entries, service_count)?.position;
-            let mut parts = entries.iter().filter(|entry| entry.position == position);
-            let is_intact =
-                |recording| tools::holes(&self.store, recording).is_ok_and(|it| it.is_empty());
-            if parts.all(|part| self.recording(part.recording_id).is_some_and(is_intact)) {
-                return Some(position.0).filter(|&position| position >= self.log.start_position);
-            }
-            entries.retain(|entry| entry.position < position);
+/// The position of the newest snapshot that has all its parts, and no hole.
+fn newest_intact_snapshot(own: &Holdings) -> Option<i64> {
+    let mut entries = own.snapshots.clone();
+    let last_service = entries.iter().map(|entry| entry.service_id).max()?;
+    let service_count = usize::try_from(last_service + 1).unwrap_or(0).max(1);
+    loop {
+        let position = newest_snapshot(&entries, service_count)?.position;
+        let mut parts = entries.iter().filter(|entry| entry.position == position);
+        let is_intact =
+            |recording| tools::holes(&own.store, recording).is_ok_and(|it| it.is_empty());
+        if parts.all(|part| own.recording(part.recording_id).is_some_and(is_intact)) {
+            return Some(position.0).filter(|&position| position >= own.log.start_position);
         }
+        entries.retain(|entry| entry.position < position);
     }
 }
 
@@ -80,14 +43,13 @@ pub(super) fn lock(member: &Directories) -> Result<Vec<Box<dyn FileLock>>, CopyE
 
 /// The first hole in the log of a member that no intact snapshot covers.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct NeededHole {
+pub(crate) struct NeededHole {
     /// Begins at the snapshot if the hole itself begins before that.
-    pub range: Range<i64>,
+    pub(crate) range: Range<i64>,
     /// Where the log ends.
-    pub log_end: i64,
+    pub(crate) log_end: i64,
     /// False if the log does not begin at position 0, and no snapshot is intact. No cut helps then.
-    pub has_start: bool,
+    pub(crate) has_start: bool,
     log: Recording,
 }
 
@@ -95,7 +57,7 @@ pub struct NeededHole {
 ///
 /// # Errors
 /// See [`CopyError`].
-pub fn needed_hole(member: &Directories) -> Result<Option<NeededHole>, CopyError> {
+pub(crate) fn needed_hole(member: &Directories) -> Result<Option<NeededHole>, CopyError> {
     let files: Arc<dyn Files> = Arc::new(OsFiles);
     let own = Holdings::read(&files, member)?;
     let holes = tools::holes(&own.store, &own.log).map_err(own.unreadable())?;
@@ -103,7 +65,7 @@ pub fn needed_hole(member: &Directories) -> Result<Option<NeededHole>, CopyError
         return Ok(None);
     }
     let log_end = tools::end_with_holes(&own.store, &own.log).map_err(own.unreadable())?;
-    let snapshot = own.newest_intact_snapshot();
+    let snapshot = newest_intact_snapshot(&own);
     let (from, has_start) =
         (snapshot.unwrap_or(0), snapshot.is_some() || own.log.start_position == 0);
     let hole = holes.into_iter().find(|hole| hole.end > from);
@@ -117,7 +79,7 @@ impl NeededHole {
     ///
     /// # Errors
     /// See [`CopyError`]. The same call completes the cut.
-    pub fn cut(&self, member: &Directories) -> Result<(), CopyError> {
+    pub(crate) fn cut(&self, member: &Directories) -> Result<(), CopyError> {
         let lock = OsFiles.lock(&member.archive.join(archive::directory::LOCK_FILE_NAME));
         let _lock =
             lock.map_err(io_error(&member.archive))?.ok_or_else(|| in_use(&member.archive))?;

@@ -5,6 +5,7 @@ mod compare;
 mod pass;
 mod release;
 mod source;
+mod worker;
 
 use std::path::PathBuf;
 

@@ -9,12 +9,12 @@ use cluster::identity;
 use cluster::loss::LossFile;
 use cluster::membership::MembershipFile;
 use consensus::{KnownMemberships, LeadershipTermId, LogIdentity, Loss, MemberId};
-use host::backup::{self, Directories, NeededHole};
 use os::files::OsFiles;
 use runtime::files::Files;
 use wire::position::Position;
 
 use crate::Failure;
+use crate::copy::{self, Directories, NeededHole};
 use crate::inspect::log_end;
 use crate::inspect::member::MemberSelector;
 use crate::terminal::output;
@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         member.archive_directory.as_deref().ok_or("the archive's directory is unknown")?;
     let own = Directories::new(directory.clone(), archive.to_path_buf());
     let has_log = !matches!(log_end::read(directory, archive), Ok(None));
-    let hole = if has_log { backup::needed_hole(&own)? } else { None };
+    let hole = if has_log { copy::needed_hole(&own)? } else { None };
     if let Some(hole) = &hole {
         output::report(format_args!("{}", describe_hole(hole)?));
     }

@@ -13,25 +13,26 @@ use wire::position::Position;
 use super::{Limit, Point};
 
 /// What was found in the log.
-pub(super) struct Scan {
+#[allow(missing_docs)]
+pub struct Scan {
     /// The end of the last entry that is whole, intact and within the limit.
-    pub(super) end: Point,
+    pub end: Point,
     /// Whether the log is known to have no further entries within the limit.
-    pub(super) has_reached_limit: bool,
+    pub has_reached_limit: bool,
     /// The terms that begin before `end`.
-    pub(super) terms: Vec<TermRecord>,
-    pub(super) damage: Option<String>,
+    pub terms: Vec<TermRecord>,
+    pub damage: Option<String>,
     /// The damage before `end` that snapshots cover, each with the end of the entry before it.
-    pub(super) covered: Vec<(i64, String)>,
+    pub covered: Vec<(i64, String)>,
     /// The unit of time stamps. A log that begins within a term does not name it.
-    pub(super) unit: Option<TimeUnit>,
+    pub unit: Option<TimeUnit>,
     /// Time stamp of the entry whose fragments are being read.
     time: Option<EpochNanos>,
 }
 
 /// Reads `log` from the frame at `from`. After damage, goes on at the next of the intact
 /// `snapshots` within the limit. `unit` is that of the time stamps in the snapshots.
-pub(super) fn scan_across_holes(
+pub(crate) fn scan_across_holes(
     store: &Store,
     log: &Recording,
     (from, snapshots): (Point, &[Point]),
@@ -59,7 +60,7 @@ pub(super) fn scan_across_holes(
 }
 
 /// Reads `log` from the frame at `from`, up to the limit or the first damage.
-pub(super) fn scan(
+pub fn scan(
     store: &Store,
     log: &Recording,
     from: Point,
@@ -157,7 +158,7 @@ fn timestamp_of(entry: &Log<'_>) -> Option<i64> {
     })
 }
 
-pub(super) const fn time_of(timestamp: i64, unit: TimeUnit) -> EpochNanos {
+pub(crate) const fn time_of(timestamp: i64, unit: TimeUnit) -> EpochNanos {
     EpochNanos(timestamp.saturating_mul(match unit {
         TimeUnit::Nanos => 1,
         TimeUnit::Micros => 1_000,

@@ -1,18 +1,11 @@
-//! Checks the copy that a backup or a standby has made, and restores or repairs members from it:
-//! see docs/operating/restore.md.
-//!
-//! The functions here block, and never change the copy. To make a copy, see
-//! [`BackupConfiguration`](crate::BackupConfiguration).
+//! Checks the copy that a backup or a standby has made, before a promotion and for the commands of
+//! `coracle backup`: see docs/operating/restore.md. The functions here block.
 
-mod feed;
-#[cfg(feature = "upload")]
-pub mod image;
-mod log_scan;
-mod repair;
-mod restore;
-mod snapshots;
-mod stopped;
-mod tables;
+pub mod feed;
+mod holdings;
+pub mod log_scan;
+pub mod snapshots;
+pub mod tables;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,18 +23,16 @@ use runtime::utc::utc;
 use wire::archive::catalog::RecordingState;
 use wire::cluster::files::feed_folder;
 
-pub use feed::FeedFiles;
+use feed::FeedFiles;
 pub(crate) use feed::move_to_feed_directory;
-pub use repair::{Repaired, repair};
-pub(crate) use restore::RESTORED_FILE_NAME;
-pub use restore::{Restored, restore};
+pub use holdings::Holdings;
 use snapshots::CheckedSnapshot;
-use stopped::Holdings;
-pub use stopped::{NeededHole, needed_hole};
+
+/// The file in the cluster directory that names the copy and the point of a complete restore.
+pub const RESTORED_FILE_NAME: &str = "restored.txt";
 
 /// The directories of a copy, or of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Directories {
     /// The directory with `recording.log`.
     pub cluster: PathBuf,
@@ -75,14 +66,14 @@ impl Directories {
     }
 
     /// The folder with the events of a service.
-    fn feed_of(&self, service_id: i32) -> PathBuf {
+    #[must_use]
+    pub fn feed_of(&self, service_id: i32) -> PathBuf {
         self.feed.as_ref().unwrap_or(&self.cluster).join(feed_folder(service_id))
     }
 }
 
 /// The last entry of the log that a restore keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Limit {
     /// The last entry of the copy.
     End,
@@ -94,7 +85,6 @@ pub enum Limit {
 
 /// A place in the log between two entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Point {
     /// The log position in bytes.
     pub position: i64,
@@ -111,7 +101,6 @@ impl std::fmt::Display for Point {
 
 /// What a copy can restore.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Contents {
     /// `None` if the members have reported no identity of their log.
     pub identity: Option<LogIdentity>,
@@ -126,7 +115,7 @@ pub struct Contents {
     /// A text for each snapshot that is corrupt or missing.
     pub snapshot_damage: Vec<String>,
     /// The files of tables that the intact snapshots name.
-    tables: tables::TableFiles,
+    pub tables: tables::TableFiles,
     /// A text for each hole in the log before one of `snapshots`. Only the points from there up to
     /// that snapshot cannot be restored.
     pub covered_damage: Vec<String>,
@@ -135,15 +124,15 @@ pub struct Contents {
     /// The damaged recordings, each with a position from which a replay comes to the damage.
     pub damaged_places: Vec<(i64, i64)>,
     /// The terms that begin before `end`, and that `recording.log` lacks.
-    unrecorded_terms: Vec<TermRecord>,
+    pub unrecorded_terms: Vec<TermRecord>,
     /// The recordings of `snapshots`.
-    snapshot_recordings: Vec<RecordingId>,
-    log: Recording,
+    pub snapshot_recordings: Vec<RecordingId>,
+    /// The recording of the log.
+    pub log: Recording,
 }
 
 /// Why a copy cannot be checked or restored.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CopyError {
     /// No member could start from the copy, or not at the requested point.
     #[error("{0}")]
@@ -172,7 +161,8 @@ pub fn verify(files: &Arc<dyn Files>, copy: &Directories) -> Result<Contents, Co
 
 /// Which part of a copy is read.
 #[derive(Clone, Copy)]
-pub(crate) enum Scope {
+#[allow(missing_docs)]
+pub enum Scope {
     /// Everything up to the limit.
     All(Limit),
     /// What a member with this number of services reads at its start.
@@ -180,7 +170,7 @@ pub(crate) enum Scope {
 }
 
 /// Leaves [`Contents::feed`] empty.
-pub(crate) fn examine(
+pub fn examine(
     files: &Arc<dyn Files>,
     copy: &Directories,
     scope: Scope,
@@ -293,7 +283,7 @@ fn check_limit(
 
 impl Contents {
     /// Reads the files of the feed too.
-    pub(crate) fn with_feed(
+    pub fn with_feed(
         mut self,
         files: &Arc<dyn Files>,
         copy: &Directories,
@@ -307,7 +297,7 @@ impl Contents {
     /// Opens the `recording.log` in `cluster`, and adds the terms that it lacks. A backup that was
     /// stopped soon after an election has not recorded the new term. The caller must hold the lock
     /// of the directory, and sync the file.
-    pub(crate) fn record_terms(&self, cluster: &Path) -> io::Result<RecordingLog> {
+    pub fn record_terms(&self, cluster: &Path) -> io::Result<RecordingLog> {
         let (files, has_wal): (Arc<dyn Files>, _) = (Arc::new(OsFiles), true);
         let (mut log, _) =
             RecordingLog::open(&files, cluster, has_wal).map_err(io::Error::other)?;
@@ -324,7 +314,8 @@ impl Contents {
     }
 }
 
-fn find_log(
+/// The recording of the log.
+pub fn find_log(
     recording_log: &RecordingLog,
     recordings: &[Recording],
     place: &Directories,
@@ -340,11 +331,16 @@ fn no_log(cluster: &Path) -> CopyError {
     CopyError::Unusable(format!("{} has no copy of a log: check the directory", cluster.display()))
 }
 
-fn io_error(path: &Path) -> impl FnOnce(io::Error) -> CopyError {
+/// Adds a path to an error.
+pub fn io_error(path: &Path) -> impl FnOnce(io::Error) -> CopyError {
     move |source| CopyError::Io { path: path.to_path_buf(), source }
 }
 
-fn read_recording_log(files: &Arc<dyn Files>, cluster: &Path) -> Result<RecordingLog, CopyError> {
+/// Reads `recording.log` without changing it.
+pub fn read_recording_log(
+    files: &Arc<dyn Files>,
+    cluster: &Path,
+) -> Result<RecordingLog, CopyError> {
     let path = cluster.join(recording_log::FILE_NAME);
     files.entry(&path).map_err(io_error(&path))?.ok_or_else(|| no_log(cluster))?;
     RecordingLog::read(files, cluster).map_err(|error| match error {
@@ -354,7 +350,8 @@ fn read_recording_log(files: &Arc<dyn Files>, cluster: &Path) -> Result<Recordin
 }
 
 /// The recordings that the archive would use.
-fn read_catalog(files: &dyn Files, archive: &Path) -> Result<Vec<Recording>, CopyError> {
+/// The valid recordings of an archive.
+pub fn read_catalog(files: &dyn Files, archive: &Path) -> Result<Vec<Recording>, CopyError> {
     let unusable = |error| CopyError::Unusable(format!("{}: {error}", archive.display()));
     let mut recordings = Vec::new();
     for entry in CatalogReader::open(files, archive).map_err(unusable)? {

@@ -15,31 +15,35 @@ use super::{Point, Scope};
 /// Service id of the consensus module's part of a snapshot.
 const MODULE_SERVICE_ID: i32 = -1;
 
+/// A snapshot whose parts and table files were read.
 #[derive(Clone)]
-pub(super) struct CheckedSnapshot {
-    pub(super) tables: TableFiles,
-    pub(super) point: Point,
+#[allow(missing_docs)]
+pub struct CheckedSnapshot {
+    pub tables: TableFiles,
+    pub point: Point,
     /// The unit of the time stamps in the log.
-    pub(super) unit: Option<TimeUnit>,
-    pub(super) recordings: Vec<RecordingId>,
-    pub(super) damage: Option<String>,
+    pub unit: Option<TimeUnit>,
+    pub recordings: Vec<RecordingId>,
+    pub damage: Option<String>,
 }
 
 impl CheckedSnapshot {
     /// If this snapshot is damaged, its recordings with their beginnings.
-    pub(super) fn damaged_places(&self, recordings: &[Recording]) -> Vec<(i64, i64)> {
+    pub(crate) fn damaged_places(&self, recordings: &[Recording]) -> Vec<(i64, i64)> {
         let own = recordings.iter().filter(|it| self.recordings.contains(&RecordingId(it.id)));
         own.filter(|_| self.damage.is_some()).map(|it| (it.id, it.start_position)).collect()
     }
 
-    pub(super) fn damage_text(&self) -> Option<String> {
+    /// Names the snapshot and its damage, if it has any.
+    #[must_use]
+    pub fn damage_text(&self) -> Option<String> {
         Some(format!("snapshot at {}: {}", self.point.position, self.damage.as_ref()?))
     }
 }
 
 /// Checks the snapshots from which the log continues, and returns them with the oldest first. For
 /// [`Scope::Start`], leaves out those before the newest intact one.
-pub(super) fn check(
+pub fn check(
     (store, table_check): (&Store, &mut TableCheck),
     recordings: &[Recording],
     entries: &[SnapshotEntry],

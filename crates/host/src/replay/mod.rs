@@ -9,14 +9,12 @@
 //! [`WORKER_FLAG`]. Requests and replies both use the socket, which is the program's standard
 //! input. So the service can write to standard output without disturbing the protocol.
 
-mod protocol;
+pub mod protocol;
 mod server;
-mod worker;
 
 pub use cluster_service::replay::ReplayStart;
 pub use protocol::{Batch, EventText, RulesState, StateText};
 pub use server::{serve, serve_only};
-pub use worker::{Worker, WorkerError};
 
 /// The argument with which `coracle replay` starts a program.
 pub const WORKER_FLAG: &str = "--replay-worker";

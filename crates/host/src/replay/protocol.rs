@@ -10,36 +10,37 @@ use std::io::{self, Read, Write};
 use cluster_service::trace::Output;
 use serde::{Deserialize, Serialize};
 
-pub(super) const GREETING: &[u8; 17] = b"coracle replay 1\n";
+/// What a program writes once its services exist.
+pub const GREETING: &[u8; 17] = b"coracle replay 1\n";
 /// Longest body of a request in bytes: twice the longest message of a log.
 const BODY_LENGTH_MAX: usize = 32 << 20;
 
 /// The kinds of requests.
-pub(super) mod request {
+pub mod request {
     /// The first request. Body: the fields of `ReplayStart` as a JSON array. Reply: `()`.
-    pub(in crate::replay) const BEGIN: u8 = b'b';
+    pub const BEGIN: u8 = b'b';
     /// Body: a message of the snapshot. No reply.
-    pub(in crate::replay) const SNAPSHOT: u8 = b's';
+    pub const SNAPSHOT: u8 = b's';
     /// Body: a position that the cluster has skipped (i64, little-endian). No reply.
-    pub(in crate::replay) const SKIP: u8 = b'k';
+    pub const SKIP: u8 = b'k';
     /// The same for a position at which a handler has failed.
-    pub(in crate::replay) const FAIL: u8 = b'p';
+    pub const FAIL: u8 = b'p';
     /// Starts the service. Reply: `()`, or the first error of the snapshot.
-    pub(in crate::replay) const START: u8 = b'r';
+    pub const START: u8 = b'r';
     /// Body: the log position after a message (i64, little-endian), and the message. No reply.
-    pub(in crate::replay) const EVENT: u8 = b'e';
+    pub const EVENT: u8 = b'e';
     /// Reply: the `Batch` of the events since the previous request of this kind.
-    pub(in crate::replay) const END_BATCH: u8 = b'f';
+    pub const END_BATCH: u8 = b'f';
     /// Reply: an `EventText` for each event of the last batch.
-    pub(in crate::replay) const EXPLAIN: u8 = b'x';
+    pub const EXPLAIN: u8 = b'x';
     /// Reply: a hash of the service's snapshot.
-    pub(in crate::replay) const STATE_HASH: u8 = b'h';
+    pub const STATE_HASH: u8 = b'h';
     /// Reply: the `StateText`.
-    pub(in crate::replay) const STATE: u8 = b't';
+    pub const STATE: u8 = b't';
     /// Reply: the `RulesState` of a typed service.
-    pub(in crate::replay) const RULES: u8 = b'u';
+    pub const RULES: u8 = b'u';
     /// Rehearses the switch to the newest rules. Reply: why it is refused, or null.
-    pub(in crate::replay) const REHEARSE: u8 = b'm';
+    pub const REHEARSE: u8 = b'm';
 }
 
 /// What a service did for a number of log messages.
@@ -88,7 +89,8 @@ pub struct RulesState {
     pub is_converted: bool,
 }
 
-pub(super) fn write_request(target: &mut impl Write, kind: u8, parts: &[&[u8]]) -> io::Result<()> {
+/// Writes a request whose body consists of `parts`.
+pub fn write_request(target: &mut impl Write, kind: u8, parts: &[&[u8]]) -> io::Result<()> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     target.write_all(&[kind])?;
     target.write_all(&u32::try_from(length).map_err(io::Error::other)?.to_le_bytes())?;

@@ -4,11 +4,12 @@ use std::fmt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use host::replay::{Batch, EventText, RulesState, StateText, WORKER_FLAG, Worker, WorkerError};
+use host::replay::{Batch, EventText, RulesState, StateText, WORKER_FLAG};
 use wire::cluster::fingerprint::{Failed, Fingerprint};
 use wire::message::Message as _;
 
 use super::source::{Messages, Source};
+use super::worker::{Worker, WorkerError};
 use crate::Failure;
 
 /// A batch has at most this many events, and ends once it has [`BATCH_LENGTH`] bytes. The process

@@ -7,17 +7,15 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use cluster_service::replay::ReplayStart;
+use host::replay::protocol::{self, Batch, EventText, GREETING, RulesState, StateText, request};
 use serde::de::DeserializeOwned;
-
-use super::protocol::{self, Batch, EventText, GREETING, RulesState, StateText, request};
 
 /// How long a program may take to create its services and write the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a program cannot continue a replay.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum WorkerError {
+pub(crate) enum WorkerError {
     /// The program cannot be started.
     #[error("cannot start the program: {0}")]
     Start(#[source] io::Error),
@@ -43,7 +41,7 @@ pub enum WorkerError {
 /// [`Worker::end_batch`], and [`Worker::receive_batch`].
 ///
 /// Every method returns a [`WorkerError`] if the replay cannot continue.
-pub struct Worker {
+pub(crate) struct Worker {
     child: Child,
     requests: BufWriter<UnixStream>,
     replies: BufReader<UnixStream>,
@@ -52,7 +50,7 @@ pub struct Worker {
 impl Worker {
     /// Starts a program that calls [`serve`](super::serve). What the program prints goes to the
     /// standard error of this process.
-    pub fn spawn(mut command: Command, start: &ReplayStart) -> Result<Self, WorkerError> {
+    pub(crate) fn spawn(mut command: Command, start: &ReplayStart) -> Result<Self, WorkerError> {
         let (socket, other_end) = UnixStream::pair().map_err(WorkerError::Start)?;
         let requests = BufWriter::with_capacity(1 << 16, socket.try_clone()?);
         command.stdin(OwnedFd::from(other_end)).stdout(io::stderr());
@@ -77,63 +75,63 @@ impl Worker {
     }
 
     /// Passes one message of a recorded snapshot to the program.
-    pub fn on_snapshot(&mut self, message: &[u8]) -> Result<(), WorkerError> {
+    pub(crate) fn on_snapshot(&mut self, message: &[u8]) -> Result<(), WorkerError> {
         Ok(protocol::write_request(&mut self.requests, request::SNAPSHOT, &[message])?)
     }
 
     /// Lets a typed service skip the event at this position.
-    pub fn skip(&mut self, position: i64) -> Result<(), WorkerError> {
+    pub(crate) fn skip(&mut self, position: i64) -> Result<(), WorkerError> {
         self.send(request::SKIP, &position.to_le_bytes())
     }
 
     /// Lets the handler of a typed service at this position fail, without a call.
-    pub fn fail(&mut self, position: i64) -> Result<(), WorkerError> {
+    pub(crate) fn fail(&mut self, position: i64) -> Result<(), WorkerError> {
         Ok(protocol::write_request(&mut self.requests, request::FAIL, &[&position.to_le_bytes()])?)
     }
 
     /// Starts the service.
-    pub fn start(&mut self) -> Result<(), WorkerError> {
+    pub(crate) fn start(&mut self) -> Result<(), WorkerError> {
         self.call(request::START, &[])
     }
 
     /// Passes a message of the log. `position` is the log position after it.
-    pub fn on_log(&mut self, message: &[u8], position: i64) -> Result<(), WorkerError> {
+    pub(crate) fn on_log(&mut self, message: &[u8], position: i64) -> Result<(), WorkerError> {
         let parts = [&position.to_le_bytes(), message];
         Ok(protocol::write_request(&mut self.requests, request::EVENT, &parts)?)
     }
 
     /// Ends a batch without waiting for its result, so that several programs can work at once.
-    pub fn end_batch(&mut self) -> Result<(), WorkerError> {
+    pub(crate) fn end_batch(&mut self) -> Result<(), WorkerError> {
         self.send(request::END_BATCH, &[])
     }
 
     /// Waits for the result of the batch that has ended.
-    pub fn receive_batch(&mut self) -> Result<Batch, WorkerError> {
+    pub(crate) fn receive_batch(&mut self) -> Result<Batch, WorkerError> {
         self.receive()
     }
 
     /// The events of the last batch, as text.
-    pub fn explain_batch(&mut self) -> Result<Vec<EventText>, WorkerError> {
+    pub(crate) fn explain_batch(&mut self) -> Result<Vec<EventText>, WorkerError> {
         self.call(request::EXPLAIN, &[])
     }
 
     /// A hash of the records of the service's snapshot, whatever their order is.
-    pub fn state_hash(&mut self) -> Result<u64, WorkerError> {
+    pub(crate) fn state_hash(&mut self) -> Result<u64, WorkerError> {
         self.call(request::STATE_HASH, &[])
     }
 
     /// The gauges and the snapshot of the service, as text.
-    pub fn state(&mut self) -> Result<StateText, WorkerError> {
+    pub(crate) fn state(&mut self) -> Result<StateText, WorkerError> {
         self.call(request::STATE, &[])
     }
 
     /// The rules of a typed service.
-    pub fn rules(&mut self) -> Result<RulesState, WorkerError> {
+    pub(crate) fn rules(&mut self) -> Result<RulesState, WorkerError> {
         self.call(request::RULES, &[])
     }
 
     /// Rehearses the switch to the newest rules of the program. Returns why it is refused.
-    pub fn rehearse(&mut self) -> Result<Option<String>, WorkerError> {
+    pub(crate) fn rehearse(&mut self) -> Result<Option<String>, WorkerError> {
         self.call(request::REHEARSE, &[])
     }
 

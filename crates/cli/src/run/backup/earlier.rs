@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::{fs, io, thread};
 
 use cluster::cluster_backup::{KEEP_FILE_NAME, Keep, MEMBERS_FILE_NAME, OVERTAKEN};
-use host::backup::{self, Directories};
 use os::clock;
 use os::files::OsFiles;
 use runtime::Nanos;
 use runtime::files::{Files, create_durable_directory};
 
 use crate::Failure;
+use crate::copy::{self, Directories};
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output;
 
@@ -93,7 +93,7 @@ pub(super) fn expire(copy: &Directories) -> io::Result<()> {
     let is_expired = |name: &str, now_ms| age_ms(name, now_ms) > Some(period.as_millis());
     let mut folders = OsFiles.list(&copy.cluster.with_file_name("."))?;
     folders.retain(|it| is_expired(&it.name, clock::now().epoch_millis()));
-    let contents = (!folders.is_empty()).then(|| backup::verify(&files, copy));
+    let contents = (!folders.is_empty()).then(|| copy::verify(&files, copy));
     let Some(Ok(contents)) = contents else { return Ok(()) };
     // The cluster's clock has to agree, so that one that runs ahead deletes nothing.
     let Some(end) = contents.end.time.filter(|_| super::verify::is_intact(&contents)) else {

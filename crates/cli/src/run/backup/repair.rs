@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use host::backup;
 use runtime::files::Files;
 
 use super::{CopySelector, directories_of_node};
 use crate::Failure;
+use crate::copy;
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output::{self, printable};
 
@@ -27,7 +27,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (copy, member) = (arguments.copy.find()?, directories_of_node(&arguments.member)?);
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
-    let result = backup::repair(&files, &copy, &member)?;
+    let result = copy::repair(&files, &copy, &member)?;
     for (label, texts) in [("repaired", &result.repaired), ("missing", &result.missing)] {
         texts.iter().for_each(|text| output::report(format_args!("{label:11}{}", printable(text))));
     }

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use host::backup::{self, Limit};
 use runtime::EpochNanos;
 use runtime::files::Files;
 
 use super::store_flags::DownloadFlags;
 use super::{CopySelector, directories_of_node, s3, time};
 use crate::Failure;
+use crate::copy::{self, Limit};
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output;
 
@@ -41,7 +41,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
     let restored = match arguments.download.address(&arguments.copy.path)? {
         Some(address) => s3::restore(address, &arguments.download, &target, limit)?,
-        None => backup::restore(&files, &arguments.copy.find()?, &target, limit)?,
+        None => copy::restore(&files, &arguments.copy.find()?, &target, limit)?,
     };
     for damage in &restored.contents.snapshot_damage {
         output::report(format_args!("left out the {}", output::printable(damage)));

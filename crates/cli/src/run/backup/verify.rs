@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cluster::directory::LOCK_FILE_NAME;
-use host::backup::{self, Contents, CopyError, Directories, FeedFiles, Point};
 use os::files::OsFiles;
 use os::read_only;
 use runtime::files::{Files, SyncKind};
@@ -13,6 +12,7 @@ use serde_json::{Value, json};
 use super::store_flags::DownloadFlags;
 use super::{CopySelector, s3};
 use crate::Failure;
+use crate::copy::{self, Contents, CopyError, Directories, FeedFiles, Point};
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output::{self, NegativeResult, Report, printable};
 
@@ -87,12 +87,12 @@ fn sync_and_read(copy: &Directories) -> Result<Contents, Failure> {
 fn read(copy: &Directories) -> Result<Contents, CopyError> {
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
     let lock = copy.cluster.join(LOCK_FILE_NAME);
-    let mut result = backup::verify(&files, copy);
+    let mut result = copy::verify(&files, copy);
     for _ in 1..ATTEMPTS_MAX {
         if result.as_ref().is_ok_and(is_intact) || !lock.exists() || read_only::is_unlocked(&lock) {
             break;
         }
-        result = backup::verify(&files, copy);
+        result = copy::verify(&files, copy);
     }
     result
 }

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use cluster::cluster_backup::Keep;
-use host::backup::{Contents, CopyError, Directories, Limit, Restored};
 
 use super::store_flags::{DownloadFlags, StoreFlags, UploadFlags};
 use crate::Failure;
+use crate::copy::{Contents, CopyError, Directories, Limit, Restored};
 
 fn refuse<T>(address: &str) -> Result<T, Failure> {
     Err(format!(

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::cluster_backup::Keep;
-use host::backup::{self, Contents, CopyError, Directories, Limit, Restored, image};
 use os::files::OsFiles;
 use runtime::config::Setting as _;
 use runtime::files::{FileLock, Files, lock_with_retries};
@@ -21,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::store_flags::{DownloadFlags, StoreFlags};
 use crate::Failure;
+use crate::copy::{self, Contents, CopyError, Directories, Limit, Restored, image};
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::terminal::output::{self, Report};
 pub(super) use uploads::Uploads;
@@ -113,7 +113,7 @@ pub(super) fn verify(
     };
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
     let copy = image::assemble(&directory, &description);
-    let mut result = copy.and_then(|copy| backup::verify(&files, &copy));
+    let mut result = copy.and_then(|copy| copy::verify(&files, &copy));
     if let (Ok(contents), Some((start, _))) = (&mut result, history.ranges().last()) {
         // Like a hole that a snapshot covers, this damage affects only earlier points.
         contents.covered_damage.extend(history.check(&client, Some(history.newest()))?);
@@ -143,7 +143,7 @@ pub(super) fn restore(
         format!("{address}: {error}{hint}")
     })?;
     let files: Arc<dyn Files> = Arc::new(ReadOnlyFiles);
-    Ok(backup::restore(&files, &image::assemble(&directory, &description)?, target, limit)?)
+    Ok(copy::restore(&files, &image::assemble(&directory, &description)?, target, limit)?)
 }
 
 fn find(client: &Client, flags: &DownloadFlags, limit: Limit) -> Result<(History, Backup), Error> {
@@ -160,7 +160,7 @@ fn find(client: &Client, flags: &DownloadFlags, limit: Limit) -> Result<(History
     let (target, text) = match limit {
         Limit::Position(position) => (Target::Position(position), format!("position {position}")),
         Limit::Time(time) => (Target::TimeNs(time.0), format!("time {}", utc(time.as_millis()))),
-        _ => (Target::End, "an end".to_string()),
+        Limit::End => (Target::End, "an end".to_string()),
     };
     let backup = history.find(target).ok_or_else(|| {
         let ranges: Vec<String> = history.ranges().iter().map(range_text).collect();

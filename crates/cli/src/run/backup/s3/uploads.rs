@@ -10,8 +10,6 @@ use std::time::Duration;
 
 use cluster::cluster_backup::Keep;
 use cluster::directory::LOCK_FILE_NAME;
-use host::backup::image::{self, Part, Reader};
-use host::backup::{self, Directories};
 use host::monitor::{Observer, Place, UploadStatus};
 use os::clock;
 use os::files::OsFiles;
@@ -20,6 +18,8 @@ use s3::{Error, Image, Point, Pruned, Retention, SourceFile, Uploader};
 
 use super::padding;
 use crate::Failure;
+use crate::copy::Directories;
+use crate::copy::image::{self, Part, Reader};
 use crate::repair::recordings::ReadOnlyFiles;
 use crate::run::backup::store_flags::UploadFlags;
 use crate::terminal::output::{self, printable};
@@ -247,7 +247,7 @@ impl Drop for Running {
 }
 
 fn convert(from: image::Image) -> Image {
-    let point = |it: backup::Point| Point::new(it.position, it.time.map_or(0, |time| time.0));
+    let point = |it: host::backup::Point| Point::new(it.position, it.time.map_or(0, |time| time.0));
     let file = |part| match part {
         Part::Bytes { path, bytes } => SourceFile::of_bytes(path, bytes),
         Part::File { path, source, length, range, log_key } => match log_key {
