@@ -161,7 +161,7 @@ fn fill(members: &mut Members, seed: u64, is_killed: bool) -> Outcome<(u64, u64)
     members.end(is_killed)?;
     // The answers that have arrived meanwhile count too.
     let answers = last.iter_mut().skip(1).map_while(|pending| {
-        coracle::connection::block_on(std::pin::pin!(pending), std::time::Duration::ZERO)?.ok()
+        connection::block_on(std::pin::pin!(pending), std::time::Duration::ZERO)?.ok()
     });
     Ok((answers.last().map_or(acknowledged, |it| it.0), sent))
 }

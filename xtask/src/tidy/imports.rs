@@ -218,10 +218,12 @@ fn check_tables(path: &str, importer: &Crate, manifest: &Table) -> Vec<Problem> 
 
 /// Whether the tests of `importer` may use `import`. They may use what the crate itself may import.
 /// Above layer 2 they may also use the lowest crates, the simulator, the shared fixtures and all
-/// crates of layers 3 to 5, so that a driver can be tested with a client.
+/// crates of layers 3 to 5, so that a driver can be tested with a client. In layer 8 they may use
+/// the whole product.
 fn may_test_with(importer: &Crate, import: &Crate) -> bool {
     let is_in_layers_3_to_5 = (3..=5).contains(&import.layer);
     importer.imports.contains(&import.name)
+        || (importer.layer == 8 && PRODUCT.contains(&import.name))
         || (importer.layer > 2
             && (["sim", "fixtures"].contains(&import.name)
                 || is_in_layers_3_to_5

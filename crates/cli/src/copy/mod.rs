@@ -2,7 +2,7 @@
 //! see docs/operating/restore.md. The functions here block, and never change the copy.
 
 mod feed;
-#[allow(dead_code, unused_imports)] // TEMP
+#[cfg(feature = "s3")]
 pub(crate) mod image;
 mod repair;
 mod restore;

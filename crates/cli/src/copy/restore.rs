@@ -105,7 +105,7 @@ pub(crate) fn restore(
 ///
 /// # Errors
 /// See [`CopyError`].
-#[allow(dead_code)] // TEMP
+#[cfg(feature = "s3")]
 pub(crate) fn reserve(target: &Directories) -> Result<(), CopyError> {
     // Only `restore` can tell whether a completed restore is the same one.
     let record = fs::read_to_string(target.cluster.join(RESTORED_FILE_NAME)).unwrap_or_default();

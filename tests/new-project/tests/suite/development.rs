@@ -9,7 +9,7 @@ use std::process::{Child, Command as Process};
 
 use coracle::properties::Sources;
 use coracle::typed::{Client, Context, QueryContext, Service, State, Table, Typed};
-use coracle::{ConnectOptions, Node, NodeConfiguration, NodeOptions, os};
+use coracle::{ConnectOptions, Node, NodeConfiguration, NodeOptions};
 use service::{Command, Ledger, Query, Refusal};
 
 const HOSTS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
