@@ -190,7 +190,7 @@ pub mod cluster {
     }
 }
 
-/// Clients of a cluster that the caller polls: see docs/clients/polling.md.
+/// Clients of a cluster that the caller polls: see docs/bytes/polling.md.
 pub mod cluster_client {
     pub use cluster_client::{
         AdminResponseCode, ClusterClient, Config, Credentials, EgressEvent, ExactlyOnce,
