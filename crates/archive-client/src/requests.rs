@@ -153,17 +153,6 @@ impl ArchiveClient {
         (self.expect_answer(id, "replay with token"), bytes)
     }
 
-    #[deprecated(note = "renamed to encode_replay")]
-    #[doc(hidden)]
-    pub fn replay_elsewhere(
-        &mut self,
-        recording_id: i64,
-        channel: &str,
-        stream_id: StreamId,
-        parameters: &ReplayParameters,
-    ) -> (Request<ReplaySession>, Vec<u8>) {
-        self.encode_replay(recording_id, channel, stream_id, parameters)
-    }
 
     fn replay_message(
         &self,

@@ -99,11 +99,10 @@ runtime::config! {
         /// none is verified.
         replay_checksum: Option<Checksum> = Some(Checksum::Crc32c),
             "aeron.archive.replay.checksum";
-        /// Whether the catalog has a write-ahead log (`coracle.archive.wal`) and segments have
-        /// checksums of frame headers, to detect and repair corruption; needs a catalog sync level
-        /// of 1 or 2, and is on by default with such a level.
-        // This is the former property name: see `WAL_PROPERTY`.
-        guards: Option<bool> = None, "coracle.archive.guards";
+        /// Whether the catalog has a write-ahead log and segments have checksums of frame headers,
+        /// to detect and repair corruption; needs a catalog sync level of 1 or 2, and is on by
+        /// default with such a level.
+        wal: Option<bool> = None, "coracle.archive.wal";
         /// Length in bytes of the error log in the mark file.
         error_buffer_length: i32 = 1 << 20, "aeron.archive.error.buffer.length";
     }
@@ -113,14 +112,14 @@ impl StorageConfig {
     /// Whether the catalog has a write-ahead log, and segments have checksums of frame headers.
     #[must_use]
     pub fn has_wal(&self) -> bool {
-        self.guards.unwrap_or(self.catalog_file_sync_level != SyncLevel::None)
+        self.wal.unwrap_or(self.catalog_file_sync_level != SyncLevel::None)
     }
 
     /// Switches off syncs, checksums and the write-ahead log, as in an archive of Aeron without
     /// options. A power cut then loses acknowledged data, and damage is replayed.
     pub const fn switch_off_protection(&mut self) {
         (self.file_sync_level, self.catalog_file_sync_level) = (SyncLevel::None, SyncLevel::None);
-        (self.record_checksum, self.replay_checksum, self.guards) = (None, None, Some(false));
+        (self.record_checksum, self.replay_checksum, self.wal) = (None, None, Some(false));
     }
 }
 
@@ -225,11 +224,6 @@ impl AccessConfig {
     }
 }
 
-/// The current property name of the option [`StorageConfig::guards`]. [`Config::set`] accepts this
-/// name and the former one. [`StorageConfig::set`] accepts only the former one.
-const WAL_PROPERTY: &str = "coracle.archive.wal";
-const WAL_FORMER_PROPERTY: &str = "coracle.archive.guards";
-
 /// All options of an archive.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Config {
@@ -272,8 +266,8 @@ pub enum ConfigError {
          and both are 1 by default: set both"
     )]
     CatalogSyncLevel,
-    /// The write-ahead log, formerly called guards, needs syncs: a change is written to the catalog
-    /// only once the log is durable.
+    /// The write-ahead log needs syncs: a change is written to the catalog only once the log is
+    /// durable.
     #[error(
         "coracle.archive.wal needs aeron.archive.catalog.file.sync.level of 1 or 2: without syncs, \
          changes would reach the catalog only at an orderly shutdown"
@@ -308,10 +302,6 @@ impl Config {
     /// # Errors
     /// There is no option with this name, or the text is not a valid value.
     pub fn set(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
-        if property == WAL_PROPERTY {
-            self.storage.guards = runtime::config::parse(WAL_PROPERTY, text)?;
-            return Ok(());
-        }
         let mut result = self.storage.set(property, text);
         let is_unknown = |result: &Result<(), _>| matches!(result, Err(SettingError::Unknown(_)));
         if is_unknown(&result) {
@@ -329,15 +319,10 @@ impl Config {
         result
     }
 
-    /// All options with their defaults. A renamed option has a row for each of its names.
+    /// All options with their defaults.
     #[must_use]
     pub fn options() -> Vec<OptionRow> {
         let mut rows = StorageConfig::options();
-        if let Some(former) = rows.iter_mut().find(|row| row.property == WAL_FORMER_PROPERTY) {
-            let row = OptionRow { property: WAL_PROPERTY, ..former.clone() };
-            former.documentation = "Former name of `coracle.archive.wal`.";
-            rows.push(row);
-        }
         rows.extend(ControlConfig::options());
         rows.extend(EventsConfig::options());
         rows.extend(LimitsConfig::options());
@@ -447,18 +432,6 @@ mod tests {
         config.set("aeron.archive.file.sync.level", "0").unwrap();
         config.set("aeron.archive.catalog.file.sync.level", "0").unwrap();
         assert_eq!((config.check(), config.storage.has_wal()), (Ok(()), false));
-    }
-
-    #[test]
-    fn the_write_ahead_log_is_set_by_its_name_and_by_its_former_name() {
-        for name in ["coracle.archive.wal", "coracle.archive.guards"] {
-            let mut config = Config::default();
-            config.set(name, "false").unwrap();
-            assert!(!config.storage.has_wal());
-            let error = config.set(name, "maybe").unwrap_err().to_string();
-            assert_eq!(error, format!("{name}=maybe: expected true or false"));
-            assert!(Config::options().iter().any(|row| row.property == name));
-        }
     }
 
     #[test]

@@ -316,7 +316,7 @@ mod tests {
         assert_eq!(options.client_config().unwrap().keep_alive_interval, Nanos::from_secs(1));
         let mut archive = ::archive::Config::default();
         options.set_properties(|name, value| archive.set(name, value)).unwrap();
-        assert!(archive.storage.guards == Some(true), "coracle.archive.wal must set this field");
+        assert!(archive.storage.wal == Some(true), "coracle.archive.wal must set this field");
     }
 
     #[test]

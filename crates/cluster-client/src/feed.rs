@@ -101,8 +101,8 @@ impl FeedPlace {
             FeedPage::decode(answer).map_err(|_| FeedError::InvalidAnswer)?;
         let (mut mark, mut events) = (Mark { number, checksum, time }, Vec::new());
         let [after, before, newest] = [self.number, number, newest].map(i64::unsigned_abs);
-        let is_selected = status == PageStatus::SELECTED;
-        let has_events = is_selected || status == PageStatus::SEES_ALL;
+        let is_selected = status == PageStatus::Selected;
+        let has_events = is_selected || status == PageStatus::SeesAll;
         match (if has_events { PageStatus::Events } else { status }, self.start) {
             (PageStatus::Missing, _) => {
                 return Err(FeedError::TooLate { after, oldest: before + 1 });

@@ -408,7 +408,7 @@ impl Numbered {
                 }
                 Answer::Nothing
             }
-            // If the service has answered SUPERSEDED before, it has now forgotten this old epoch,
+            // If the service has answered `Superseded` before, it has now forgotten this old epoch,
             // and the number in that earlier answer stays valid. Otherwise the service has
             // forgotten the client, and answers with the number 1. Subtracting `number_offset`
             // above may have made that number 0 or negative, so `max` raises it to 1 again.
@@ -417,11 +417,11 @@ impl Numbered {
                     .superseded_from
                     .unwrap_or_else(|| self.submitted_number_of(header.number.max(1))),
             },
-            AnswerStatus::SUPERSEDED => {
+            AnswerStatus::Superseded => {
                 let expected = self.submitted_number_of(header.number);
                 Answer::Forgotten { expected: *self.superseded_from.get_or_insert(expected) }
             }
-            AnswerStatus::TOO_LONG => {
+            AnswerStatus::TooLong => {
                 self.on_too_long(header.number, payload);
                 Answer::Nothing
             }
@@ -545,7 +545,7 @@ mod tests {
         assert_eq!(sent(&mut numbered, 0), [(9, 8), (10, 8)]);
         let message = answer(10, AnswerStatus::Executed);
         assert_eq!(numbered.on_message(&message), Answer::Executed { number: 2, payload: b"" });
-        let superseded = answer(10, AnswerStatus::SUPERSEDED);
+        let superseded = answer(10, AnswerStatus::Superseded);
         assert_eq!(numbered.on_message(&superseded), Answer::Forgotten { expected: 2 });
         assert!(numbered.is_superseded());
     }
@@ -666,7 +666,7 @@ mod tests {
             assert_eq!(numbered.discard_longer_than(2), Some((2, 8)));
             assert_eq!((numbered.submit(b"do"), numbered.submit(b"do")), (Ok(3), Ok(4)));
             assert_eq!(sent(&mut numbered, 0), [(9, 8), (10, 8), (11, 8)]);
-            let superseded = answer(9 + executed, AnswerStatus::SUPERSEDED);
+            let superseded = answer(9 + executed, AnswerStatus::Superseded);
             assert_eq!(numbered.on_message(&superseded), Answer::Forgotten { expected });
             // The expected number stays the same if the service later forgets old epochs.
             let forgotten = answer(1, AnswerStatus::Forgotten);

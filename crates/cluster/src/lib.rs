@@ -11,7 +11,6 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster_backup;
-mod compat;
 mod features;
 mod files;
 mod log;
@@ -22,13 +21,19 @@ mod snapshots;
 mod testing;
 mod transport;
 
-#[doc(hidden)]
-pub use features::{clocks, fingerprints, operators::control, repair, rules};
-pub use features::{retention, statistics, transfer};
+pub use features::operators::{OperatorDesk, control};
+pub use features::replacement::has_replaced;
+pub use features::{
+    FEATURE_COUNTERS, clocks, disk_space, fingerprints, identity, repair, retention, rules,
+    statistics, transfer,
+};
 pub use files::member_list::present_members;
-pub use member::counters;
+pub use files::{
+    directory, loss, mark_file, membership, node_state, persist, recording_log, small_files,
+};
+pub use log::{archive as log_archive, follower as log_follower, publisher as log_publisher};
 pub use member::launch::{ConsensusModule, LaunchError, launch};
-pub use options::{config, members};
-pub use transport::authentication;
-
-pub use compat::*;
+pub use member::{counters, halt};
+pub use options::{channels, config, members};
+pub use snapshots::{module_state, recording as snapshot_archive};
+pub use transport::{authentication, peers};

@@ -35,11 +35,25 @@ pub enum BackupLaunchError {
     Backup(#[from] cluster_backup::LaunchError),
 }
 
-/// Launches a backup of a cluster. `endpoints` are the consensus endpoints of the members:
-/// `host:port,...`. Every `interval`, the backup asks a member for new snapshots.
+/// For how long a backup runs.
+#[derive(Clone, Copy, Debug)]
+pub enum Run<'a> {
+    /// It follows the cluster until it is closed.
+    Continuous,
+    /// It ends after one complete copy.
+    Once {
+        /// See [`ClusterBackup::once`].
+        timeout: Nanos,
+        /// The known damage of the copy: see [`ClusterBackup::with_damage`].
+        damage: &'a [(i64, i64)],
+    },
+}
+
+/// Launches a backup of a cluster.
 ///
 /// `config` has the directories and endpoints of the backup, as if the backup were the only member
-/// of a cluster. `report` receives messages for the operator.
+/// of a cluster. [`agent_options`] derives `backup` from it. `report` receives messages for the
+/// operator.
 ///
 /// This function blocks while it reads and creates files.
 ///
@@ -47,16 +61,18 @@ pub enum BackupLaunchError {
 /// See [`BackupLaunchError`].
 pub fn launch(
     config: Config,
-    endpoints: &str,
-    interval: Nanos,
+    backup: cluster_backup::Config,
+    run: Run<'_>,
     report: Report,
     ports: &Ports,
     now: Now,
 ) -> Result<Together, BackupLaunchError> {
-    let consensus_endpoints = endpoints.to_string();
-    let backup =
-        cluster_backup::Config { consensus_endpoints, interval, ..agent_options(&config)? };
-    launch_with(config, backup, report, ports, now)
+    let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
+    let backup = match run {
+        Run::Continuous => backup,
+        Run::Once { timeout, damage } => backup.once(timeout).with_damage(damage),
+    };
+    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup)]))
 }
 
 /// Derives the options of the backup agent from `config`. The caller still has to set
@@ -79,56 +95,6 @@ pub fn agent_options(config: &Config) -> Result<cluster_backup::Config, ConfigEr
         keep: keeps_all.then_some(Keep::All),
         ..cluster_backup::Config::default()
     })
-}
-
-/// Like [`launch`], but the caller passes all options of the backup agent in `backup`.
-/// The caller can use [`agent_options`] to derive these options from `config`.
-///
-/// # Errors
-/// See [`BackupLaunchError`].
-pub fn launch_with(
-    config: Config,
-    backup: cluster_backup::Config,
-    report: Report,
-    ports: &Ports,
-    now: Now,
-) -> Result<Together, BackupLaunchError> {
-    let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
-    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup)]))
-}
-
-/// Like [`launch_with`], but the agent ends after one complete copy. For `timeout` and the results,
-/// see [`ClusterBackup::once`].
-///
-/// # Errors
-/// See [`BackupLaunchError`].
-pub fn launch_once(
-    config: Config,
-    backup: cluster_backup::Config,
-    timeout: Nanos,
-    report: Report,
-    ports: &Ports,
-    now: Now,
-) -> Result<Together, BackupLaunchError> {
-    launch_to_repair(config, backup, (timeout, &[]), report, ports, now)
-}
-
-/// Like [`launch_once`], for a copy with known damage: see [`ClusterBackup::with_damage`].
-///
-/// # Errors
-/// See [`BackupLaunchError`].
-#[doc(hidden)]
-pub fn launch_to_repair(
-    config: Config,
-    backup: cluster_backup::Config,
-    (timeout, damage): (Nanos, &[(i64, i64)]),
-    report: Report,
-    ports: &Ports,
-    now: Now,
-) -> Result<Together, BackupLaunchError> {
-    let (driver, archive, backup) = launch_parts(config, backup, report, ports, now)?;
-    let backup = backup.once(timeout).with_damage(damage);
-    Ok(Together::new("backup", vec![driver, Box::new(archive), Box::new(backup)]))
 }
 
 /// Refuses a second run before its driver starts, whose error would not name the directory.

@@ -6,7 +6,7 @@ use std::io;
 use archive_client::secret::{Access, ReadFile, Secret};
 use cluster::authentication::AccessConfig;
 use cluster::config::{CLOCK, Clock};
-use cluster::storage::StorageLimit;
+use cluster::disk_space::StorageLimit;
 use runtime::config::{OptionRow, Setting as _, SettingError};
 use runtime::event_log::EventOptions;
 use runtime::identity::Role;
@@ -58,41 +58,6 @@ const ARCHIVE_ONLY_PROPERTIES: [&str; 3] = [
 /// The value of this property is an offset: each part that is a client of the archive adds it to a
 /// base to get its response stream id.
 const RESPONSE_STREAM_PROPERTY: &str = "aeron.archive.control.response.stream.id";
-
-/// Options that were renamed: the present name, then the former one. Both are accepted.
-const RENAMED_PROPERTIES: [(&str, &str); 2] = [
-    ("coracle.archive.wal", "coracle.archive.guards"),
-    ("coracle.cluster.wal", "coracle.cluster.guards"),
-];
-
-/// The present name of an option. Differs from `name` only if that is a former name.
-#[must_use]
-pub fn present_name(name: &str) -> &str {
-    let renamed = RENAMED_PROPERTIES.iter().find(|(_, former)| *former == name);
-    renamed.map_or(name, |row| row.0)
-}
-
-/// Checks that no renamed option has different values under its two names. If a name is given more
-/// than once, its last value counts.
-///
-/// # Errors
-/// [`SettingError::Invalid`]. Its text has both names and both values.
-pub fn check_renamed(properties: &[(String, String)]) -> Result<(), SettingError> {
-    let value_of = |option: &str| {
-        let last = properties.iter().rev().find(|(name, _)| name == option);
-        last.map(|(_, text)| text.trim())
-    };
-    for (property, former) in RENAMED_PROPERTIES {
-        if let (Some(text), Some(former_text)) = (value_of(property), value_of(former))
-            && text != former_text
-        {
-            let cause =
-                format!("{former}={former_text} sets the same option: give only one of them");
-            return Err(SettingError::Invalid { property, text: text.to_string(), cause });
-        }
-    }
-    Ok(())
-}
 
 impl Config {
     /// Sets the option with this property name in every part that has it.
@@ -181,11 +146,10 @@ impl Config {
             feed,
             vec![(CLOCK, Clock(cluster.time_unit).show())],
         ];
-        groups.into_iter().flatten().map(|(name, value)| (present_name(name), value)).collect()
+        groups.into_iter().flatten().collect()
     }
 
-    /// All options that can be set, with their defaults, ordered by property name. A renamed
-    /// option has a row for each of its names.
+    /// All options that can be set, with their defaults, ordered by property name.
     #[must_use]
     pub fn options() -> Vec<OptionRow> {
         let parts = [

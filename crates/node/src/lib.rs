@@ -21,18 +21,6 @@ mod restarting_module;
 pub mod settings;
 pub mod standby;
 
-/// Earlier names of [`driver_directory`] and of its items.
-#[deprecated(note = "renamed to driver_directory")]
-#[doc(hidden)]
-pub mod place {
-    pub use super::driver_directory::*;
-
-    #[deprecated(note = "renamed to DriverDirectory")]
-    pub type Place = DriverDirectory;
-
-    #[deprecated(note = "renamed to choose")]
-    pub use super::driver_directory::choose as place;
-}
 
 pub use config::Config;
 pub use echo::EchoService;

@@ -12,7 +12,7 @@ use runtime::config::SettingError;
 use runtime::idle::IdleStrategy;
 use wire::position::is_term_length;
 
-use crate::config::{Config, check_renamed};
+use crate::config::Config;
 use crate::driver_directory;
 use crate::ports::reserved_ports;
 
@@ -104,15 +104,15 @@ impl Idle {
 }
 
 /// Implements `FromStr` for enums whose values are words in a configuration. Each entry consists of
-/// the type, the list of valid words to show in error messages, and the words for each variant.
+/// the type, the list of valid words to show in error messages, and the word for each variant.
 macro_rules! impl_from_str {
-    ($($Type:ident: $expected:literal { $($($word:literal)|+ => $variant:ident),* $(,)? })*) => {$(
+    ($($Type:ident: $expected:literal { $($word:literal => $variant:ident),* $(,)? })*) => {$(
         impl FromStr for $Type {
             type Err = String;
 
             fn from_str(text: &str) -> Result<Self, String> {
                 match text {
-                    $($($word)|+ => Ok(Self::$variant),)*
+                    $($word => Ok(Self::$variant),)*
                     _ => Err(format!("{text} is not one of {}", $expected)),
                 }
             }
@@ -120,14 +120,13 @@ macro_rules! impl_from_str {
     )*};
 }
 
-// `reference` and `rest` are the earlier names of `aeron-defaults` and `eager-wait`.
 impl_from_str! {
     Profile: "safe, aeron-defaults" {
-        "safe" => Safe, "aeron-defaults" | "reference" => Reference
+        "safe" => Safe, "aeron-defaults" => Reference
     }
     Threads: "shared, dedicated" { "shared" => Shared, "dedicated" => Dedicated }
     Idle: "wait, eager-wait, backoff, yield, spin" {
-        "wait" => Wait, "eager-wait" | "rest" => Rest, "backoff" => Backoff, "yield" => Yield,
+        "wait" => Wait, "eager-wait" => Rest, "backoff" => Backoff, "yield" => Yield,
         "spin" => Spin
     }
 }
@@ -266,7 +265,6 @@ impl Settings {
         config.cluster.member.members = members::to_text(&members);
         config.set_response_stream(config.archive_client.response_stream_id);
         config.copy_shared_options();
-        check_renamed(&self.properties)?;
         for (property, text) in &self.properties {
             config.set(property, text)?;
         }

@@ -76,9 +76,6 @@ pub struct ActiveClockAgent<A> {
     latest: Nanos,
 }
 
-#[deprecated(note = "renamed to ActiveClockAgent")]
-#[doc(hidden)]
-pub type Active<A> = ActiveClockAgent<A>;
 
 impl<A: Agent> ActiveClockAgent<A> {
     /// Wraps `agent`. All agents of the process must share `clock`.

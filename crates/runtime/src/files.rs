@@ -308,15 +308,6 @@ pub fn lock_with_retries(files: &dyn Files, path: &Path) -> io::Result<Option<Bo
     files.lock(path)
 }
 
-/// The earlier name of [`lock_with_retries`].
-///
-/// # Errors
-/// Any I/O error.
-#[deprecated(note = "use `lock_with_retries`")]
-#[doc(hidden)]
-pub fn lock_patiently(files: &dyn Files, path: &Path) -> io::Result<Option<Box<dyn FileLock>>> {
-    lock_with_retries(files, path)
-}
 
 /// Reads until `target` is full.
 ///

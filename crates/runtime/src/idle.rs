@@ -72,9 +72,6 @@ impl IdleStrategy {
     /// idles: see [`ControlledIdle`]. Outside a driver, the thread sleeps for 1 us.
     pub const CONTROLLABLE: Self = Self::Wait { yields: 0, span_max: CONTROLLED_PARK };
 
-    #[deprecated(note = "renamed to EAGER_WAIT")]
-    #[doc(hidden)]
-    pub const REST: Self = Self::EAGER_WAIT;
 
     /// Turns `Yield` into `GiveWay`, and returns other strategies unchanged. Use this for threads
     /// whose results other threads wait for, such as those of a driver. Do not use it for a thread
@@ -84,12 +81,6 @@ impl IdleStrategy {
         if self == Self::Yield { Self::GiveWay } else { self }
     }
 
-    #[deprecated(note = "renamed to yielding_after_work")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn giving_way(self) -> Self {
-        self.yielding_after_work()
-    }
 
     /// Sleep for `span` after each pass without work.
     #[must_use]
@@ -129,8 +120,6 @@ impl Setting for IdleStrategy {
             return Ok(Self::Spin);
         }
         let text = match text {
-            // The former name of `eager-wait`.
-            "rest" => "eager-wait",
             // Names from Aeron's C driver and its scripts.
             "sleeping" | "aeron_idle_strategy_sleeping" => "sleep-ns",
             "spinning" | "aeron_idle_strategy_busy_spinning" | "aeron_idle_strategy_noop" => "spin",
@@ -279,11 +268,6 @@ impl Idle {
         self.work_span = after.max(WORK_SPAN_MAX);
     }
 
-    #[deprecated(note = "renamed to yields_after_work")]
-    #[doc(hidden)]
-    pub fn gives_way(&self, took: impl FnOnce() -> Nanos) -> bool {
-        self.yields_after_work(took)
-    }
 
     /// Returns what the thread does after a pass, from the amount of work done and the time until
     /// the next deadline.

@@ -39,15 +39,6 @@ pub mod tables;
 pub mod utc;
 pub mod wal;
 
-#[deprecated(note = "renamed to wal")]
-#[doc(hidden)]
-pub mod guarded;
-#[deprecated(note = "renamed to lock_owners")]
-#[doc(hidden)]
-pub mod owners;
-#[deprecated(note = "renamed to liveness")]
-#[doc(hidden)]
-pub mod pulse;
 
 pub use agent::{Agent, Halt, Work};
 pub use ports::Ports;

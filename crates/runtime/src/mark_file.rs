@@ -156,12 +156,3 @@ pub fn check_writable(files: &dyn Files, path: &Path) -> io::Result<()> {
     write_all_at(&*file, &bytes, 0)
 }
 
-/// The earlier name of [`check_writable`].
-///
-/// # Errors
-/// The file cannot be read or written.
-#[deprecated(note = "use `check_writable`")]
-#[doc(hidden)]
-pub fn expect_room(files: &dyn Files, path: &Path) -> io::Result<()> {
-    check_writable(files, path)
-}

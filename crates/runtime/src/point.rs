@@ -123,14 +123,6 @@ pub fn is_message_unknown(members: [i32; 2], template_id: u16) -> bool {
     }
 }
 
-/// The earlier name of [`should_inject`].
-#[deprecated(note = "use `should_inject`")]
-#[doc(hidden)]
-#[inline]
-#[must_use]
-pub fn strikes(point: Point) -> bool {
-    should_inject(point)
-}
 
 #[cfg(feature = "points")]
 pub use armed::{arm, disarm, inject_bug, set_tap, set_unknown_messages};

@@ -22,15 +22,6 @@ pub mod request;
 pub mod response;
 pub mod segment;
 
-/// Earlier names of [`corruption`].
-#[deprecated(note = "renamed to corruption")]
-#[doc(hidden)]
-pub mod rot {
-    pub use super::corruption::*;
-
-    #[deprecated(note = "renamed to CorruptionKey")]
-    pub type RotKey = CorruptionKey;
-}
 
 use crate::bytes::SemanticVersion;
 use crate::open_enum::open_enum;

@@ -85,22 +85,15 @@ pub enum AnswerStatus {
     /// answers to messages that this service has not executed. Usually the service has forgotten
     /// the client to make room for others.
     Forgotten,
-    /// A status of a later version, [`AnswerStatus::SUPERSEDED`] or [`AnswerStatus::TOO_LONG`].
-    Other(i32),
-}
-
-impl AnswerStatus {
     /// Not executed: another process has opened a later epoch of this client. The service has
     /// executed all messages of the old epoch with numbers below the one in the header. It will
     /// never execute the other messages of that epoch.
-    ///
-    /// This is a constant and not a variant, so that programs that match all variants still
-    /// compile.
-    pub const SUPERSEDED: Self = Self::Other(3);
-
+    Superseded,
     /// Executed, but the answer is too long to be sent. The payload has two words: the length of
     /// the answer, and the longest one that the client can get. Only in headers with a mark.
-    pub const TOO_LONG: Self = Self::Other(4);
+    TooLong,
+    /// A status of a later version.
+    Other(i32),
 }
 
 /// The header of a service's answer.
@@ -216,6 +209,8 @@ impl AnswerHeader {
             AnswerStatus::Executed => 0,
             AnswerStatus::Expected => 1,
             AnswerStatus::Forgotten => 2,
+            AnswerStatus::Superseded => 3,
+            AnswerStatus::TooLong => 4,
             AnswerStatus::Other(status) => status,
         };
         i64::from(status.cast_unsigned())
@@ -336,6 +331,8 @@ fn status_of(word: i64) -> AnswerStatus {
         0 => AnswerStatus::Executed,
         1 => AnswerStatus::Expected,
         2 => AnswerStatus::Forgotten,
+        3 => AnswerStatus::Superseded,
+        4 => AnswerStatus::TooLong,
         status => AnswerStatus::Other(status),
     }
 }

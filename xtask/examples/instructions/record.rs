@@ -53,7 +53,7 @@ fn config(directory: &Path, durability: Durability) -> archive::Config {
         let storage = &mut config.storage;
         (storage.file_sync_level, storage.catalog_file_sync_level) =
             (SyncLevel::Data, SyncLevel::Data);
-        (storage.record_checksum, storage.guards) = (Some(Checksum::Crc32c), Some(true));
+        (storage.record_checksum, storage.wal) = (Some(Checksum::Crc32c), Some(true));
     }
     config.control.channel_enabled = false;
     config.control.replication_channel = "aeron:udp?endpoint=127.0.0.1:0".to_string();

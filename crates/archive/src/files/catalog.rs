@@ -82,9 +82,9 @@ pub enum CatalogError {
     /// No valid entry has this id.
     #[error("recording {0} is unknown")]
     Unknown(i64),
-    /// The write-ahead log, formerly called guard, cannot be used.
+    /// The write-ahead log cannot be used.
     #[error(transparent)]
-    Guard(#[from] WalError),
+    Wal(#[from] WalError),
     /// The file cannot be read or changed.
     #[error("catalog: {0}")]
     Io(#[from] io::Error),
@@ -147,16 +147,6 @@ impl Catalog {
         Self::open_or_create(files, directory, capacity, checksum, true)
     }
 
-    #[deprecated(note = "renamed to open_with_wal")]
-    #[doc(hidden)]
-    pub fn open_guarded(
-        files: &Arc<dyn Files>,
-        directory: &Path,
-        capacity: u64,
-        checksum: Option<Checksum>,
-    ) -> Result<(Self, Vec<String>), CatalogError> {
-        Self::open_with_wal(files, directory, capacity, checksum)
-    }
 
     fn open_or_create(
         files: &Arc<dyn Files>,

@@ -109,9 +109,6 @@ pub struct Corruption {
     pub end: i64,
 }
 
-#[deprecated(note = "renamed to Corruption")]
-#[doc(hidden)]
-pub type Rot = Corruption;
 
 impl RecoveryError {
     /// The lost part; `None` if only an I/O error prevented the recovery.
@@ -128,12 +125,6 @@ impl RecoveryError {
         }
     }
 
-    #[deprecated(note = "renamed to corruption")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn rot(&self) -> Option<Corruption> {
-        self.corruption()
-    }
 }
 
 /// Why the valid frames of a segment end.

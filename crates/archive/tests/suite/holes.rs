@@ -41,7 +41,7 @@ impl Twins {
                 (SyncLevel::Data, SyncLevel::Data);
             (storage.record_checksum, storage.replay_checksum) =
                 (Some(Checksum::Crc32c), Some(Checksum::Crc32c));
-            storage.guards = Some(true);
+            storage.wal = Some(true);
         });
         let (mut ends, mut last) = (Vec::new(), None);
         for site in [1, 0] {

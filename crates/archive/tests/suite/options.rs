@@ -52,7 +52,7 @@ impl Options {
         storage.file_sync_level = self.sync_level;
         storage.catalog_file_sync_level = self.sync_level;
         // The option of the write-ahead log, `coracle.archive.wal`.
-        storage.guards = Some(self.has_wal);
+        storage.wal = Some(self.has_wal);
         storage.segment_file_length = self.segment_length;
     }
 }

@@ -84,7 +84,7 @@ fn the_catalog_does_not_grow_while_recordings_come_and_go() {
     for has_wal in [false, true] {
         let tune = |config: &mut Config| {
             durable(config);
-            (config.storage.catalog_capacity, config.storage.guards) = (4 << 10, Some(has_wal));
+            (config.storage.catalog_capacity, config.storage.wal) = (4 << 10, Some(has_wal));
         };
         let mut fixture = Fixture::new(1, 1, tune);
         let mut kept = record_and_stop(&mut fixture, 3);

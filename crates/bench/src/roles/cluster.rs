@@ -89,7 +89,7 @@ fn launch_member(options: &Options) -> Result<Node, Failure> {
     if settings.profile == Profile::Reference {
         // Like the members of Aeron, with which this one is compared.
         config.archive.storage.switch_off_protection();
-        config.cluster.member.guards = false;
+        config.cluster.member.wal = false;
     }
     options.set_properties(|name, value| config.set(name, value))?;
     let mut services: Vec<Box<dyn ClusteredService>> = Vec::new();

@@ -242,12 +242,12 @@ fn run_agent(
     let started = format!("backup of {} in {directory}", backup.consensus_endpoints);
     let place = Place::of_node(&config);
     let report = Box::new(|text: &str| output::report(format_args!("{text}")));
-    let agent = if arguments.once {
-        let timeout = Nanos::from_secs(arguments.timeout.into());
-        node::backup::launch_to_repair(config, backup, (timeout, damage), report, &ports, now)?
-    } else {
-        node::backup::launch_with(config, backup, report, &ports, now)?
+    let timeout = Nanos::from_secs(arguments.timeout.into());
+    let run = match arguments.once {
+        true => node::backup::Run::Once { timeout, damage },
+        false => node::backup::Run::Continuous,
     };
+    let agent = node::backup::launch(config, backup, run, report, &ports, now)?;
     output::report(format_args!("{started}"));
     // Only now does this process have the lock of the directory.
     let _uploads = uploads.map(|uploads| uploads.start(place)).transpose()?;

@@ -153,8 +153,8 @@ impl Waiting {
         let Consumer { reader, sees_all } = &self.consumer;
         match self.read.start {
             Start::File => (status, stored),
-            Start::Newest if *sees_all && *reader == Reader::Gateway => (PageStatus::SEES_ALL, &[]),
-            _ if reader.select(stored, selection) => (PageStatus::SELECTED, selection),
+            Start::Newest if *sees_all && *reader == Reader::Gateway => (PageStatus::SeesAll, &[]),
+            _ if reader.select(stored, selection) => (PageStatus::Selected, selection),
             _ => (status, stored),
         }
     }

@@ -238,7 +238,7 @@ impl Deduplication {
                 // epoch, so `acknowledged` is still the number before the first message.
                 let is_earlier = earlier.epoch == epoch;
                 number = if is_earlier { earlier.next } else { header.acknowledged + 1 };
-                status = AnswerStatus::SUPERSEDED;
+                status = AnswerStatus::Superseded;
             }
         }
         let refusal = Marked { epoch, header: AnswerHeader { client, number, status } };

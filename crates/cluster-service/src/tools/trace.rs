@@ -181,7 +181,7 @@ fn send_text(session: i64, bytes: &[u8], service: &dyn ClusteredService) -> Stri
             }
             AnswerStatus::Expected => format!("{refusal}: request {number} is expected"),
             AnswerStatus::Forgotten => format!("{refusal}: the client is unknown"),
-            AnswerStatus::Other(_) => format!("{refusal}: the client has a newer process"),
+            _ => format!("{refusal}: the client has a newer process"),
         };
     }
     match EpochOpened::decode(bytes) {

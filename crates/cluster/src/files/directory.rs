@@ -204,11 +204,6 @@ impl Directory {
         self.loss_file.store(loss)
     }
 
-    #[deprecated(note = "renamed to record_loss")]
-    #[doc(hidden)]
-    pub fn lose(&mut self, position: Position, end: Position) -> io::Result<()> {
-        self.record_loss(position, end)
-    }
 
     /// Marks a snapshot as invalid; returns whether it was valid. The change is on disk when this
     /// returns. Blocks on file access.
@@ -295,8 +290,7 @@ fn open_files(
     (was_member, mark_file_vote): (bool, LeadershipTermId),
     now: Now,
 ) -> Result<OpenFiles, DirectoryError> {
-    // `guards` is the former name of the option `coracle.cluster.wal`, the write-ahead log.
-    let (path, has_wal) = (config.member.directory.as_path(), config.member.guards);
+    let (path, has_wal) = (config.member.directory.as_path(), config.member.wal);
     let failed = |source| DirectoryError::Io { path: path.to_path_buf(), source };
     let exists = |name| ports.files.entry(&path.join(name)).map(|it| it.is_some()).map_err(failed);
     let open_log = || RecordingLog::open(&ports.files, path, has_wal);
@@ -406,7 +400,7 @@ mod tests {
     fn config() -> Config {
         let mut config = Config::default();
         config.member.directory = PathBuf::from("/cluster");
-        config.member.guards = false;
+        config.member.wal = false;
         config
     }
 
@@ -429,7 +423,7 @@ mod tests {
         let host = world.hosts().next().unwrap();
         let mut config = config();
         // With a write-ahead log, a missing node-state.dat is noticed even before the first term.
-        config.member.guards = true;
+        config.member.wal = true;
         drop(open(&first, &config).unwrap());
         let (path, moved) = (config.member.directory.join(NODE_STATE_FILE), Path::new("/moved"));
         first.files.rename(&path, moved).unwrap();

@@ -148,9 +148,6 @@ pub struct HeaderContext<'a> {
     pub process_id: i64,
 }
 
-#[deprecated(note = "renamed to HeaderContext")]
-#[doc(hidden)]
-pub type Surroundings<'a> = HeaderContext<'a>;
 
 /// Creates the header of the mark file for a module with this configuration.
 #[must_use]

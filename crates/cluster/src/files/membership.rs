@@ -44,9 +44,6 @@ pub struct MembershipRecord {
     pub known: KnownMemberships,
 }
 
-#[deprecated(note = "renamed to MembershipRecord")]
-#[doc(hidden)]
-pub type Stored = MembershipRecord;
 
 /// The file, which may be missing.
 pub struct MembershipFile {

@@ -31,10 +31,9 @@ pub enum NodeStateError {
     /// An I/O error.
     #[error("node-state.dat: {0}")]
     Io(#[from] io::Error),
-    /// The file does not match its write-ahead log: see [`WalError`]. `Guard` is the former name of
-    /// that log.
+    /// The file does not match its write-ahead log: see [`WalError`].
     #[error(transparent)]
-    Guard(#[from] WalError),
+    Wal(#[from] WalError),
     /// The content is not valid.
     #[error("node-state.dat is damaged: {0}")]
     Damaged(wire::bytes::DecodeError),

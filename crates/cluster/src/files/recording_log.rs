@@ -84,10 +84,9 @@ pub enum RecordingLogError {
     /// An I/O error.
     #[error("recording.log: {0}")]
     Io(#[from] io::Error),
-    /// The file does not match its write-ahead log: see [`WalError`]. `Guard` is the former name of
-    /// that log.
+    /// The file does not match its write-ahead log: see [`WalError`].
     #[error(transparent)]
-    Guard(#[from] WalError),
+    Wal(#[from] WalError),
     /// Two entries name different recordings of the log.
     #[error("recording.log names recordings {0} and {1} for one log")]
     TwoRecordings(i64, i64),

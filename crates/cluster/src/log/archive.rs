@@ -77,9 +77,6 @@ pub enum RequestToCore {
     },
 }
 
-#[deprecated(note = "renamed to RequestToCore")]
-#[doc(hidden)]
-pub type Wanted = RequestToCore;
 
 /// The operation that runs on the recording of the log.
 enum Task {
@@ -361,11 +358,6 @@ impl LogArchive {
         self.requests_to_core.pop_front()
     }
 
-    #[deprecated(note = "renamed to next_request_to_core")]
-    #[doc(hidden)]
-    pub fn wants(&mut self) -> Option<RequestToCore> {
-        self.next_request_to_core()
-    }
 
     /// Begins the catch-up of a follower: this member's archive replays the log to the follower's
     /// `endpoint`.

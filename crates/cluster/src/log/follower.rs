@@ -72,10 +72,6 @@ pub trait LogConsumer {
     }
 }
 
-/// The earlier name of [`LogConsumer`].
-#[doc(hidden)]
-pub use self::LogConsumer as Follower;
-
 /// The core together with the time of this pass, which the core needs with each event.
 pub struct TimedCore<'a> {
     /// The core.
@@ -84,9 +80,6 @@ pub struct TimedCore<'a> {
     pub now: Now,
 }
 
-#[deprecated(note = "renamed to TimedCore")]
-#[doc(hidden)]
-pub type At<'a> = TimedCore<'a>;
 
 impl LogConsumer for TimedCore<'_> {
     fn limit(&self) -> Position {

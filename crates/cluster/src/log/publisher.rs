@@ -33,12 +33,6 @@ impl AppendError {
         matches!(self, Self::Encode(_) | Self::Offer(OfferError::MessageTooLong { .. }))
     }
 
-    #[deprecated(note = "renamed to affects_only_this_message")]
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn is_of_message(&self) -> bool {
-        self.affects_only_this_message()
-    }
 }
 
 /// The publication of the log while this member leads.

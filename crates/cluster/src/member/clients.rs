@@ -118,7 +118,7 @@ pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> R
         settings,
         is_ipc_allowed: config.channels.ingress_ipc_allowed,
         room: room.as_ref(),
-        peers: config.limits.allows_attachments.then_some(peers),
+        peers,
         opened: Vec::new(),
         errors: Errors::default(),
         failure: None,

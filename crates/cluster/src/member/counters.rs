@@ -147,9 +147,6 @@ pub struct PendingGauges {
     created: Vec<Counter>,
 }
 
-#[deprecated(note = "renamed to PendingGauges")]
-#[doc(hidden)]
-pub type Joining = PendingGauges;
 
 /// The module's counters.
 pub struct Gauges {

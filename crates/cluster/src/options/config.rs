@@ -60,19 +60,13 @@ runtime::config! {
         mark_file_directory: Option<PathBuf> = None, "aeron.cluster.mark.file.dir";
         /// Number of services of this member: 0 to 10.
         service_count: i32 = 1, "aeron.cluster.service.count";
-        /// Whether recording.log and node-state.dat have write-ahead logs (`coracle.cluster.wal`),
-        /// with which torn writes and corruption are detected and repaired.
-        // `coracle.cluster.guards` is the former name of this property: see `WAL_PROPERTY`.
-        guards: bool = true, "coracle.cluster.guards";
+        /// Whether recording.log and node-state.dat have write-ahead logs, with which torn writes
+        /// and corruption are detected and repaired.
+        wal: bool = true, "coracle.cluster.wal";
         /// Length in bytes of the error log in the mark file.
         error_buffer_length: i32 = 1 << 20, "aeron.cluster.error.buffer.length";
     }
 }
-
-/// Property name of [`MemberConfig::guards`]. `FORMER_WAL_PROPERTY` is its former name.
-/// [`Config::set`] accepts both names, but [`MemberConfig::set`] accepts only the former name.
-const WAL_PROPERTY: &str = "coracle.cluster.wal";
-const FORMER_WAL_PROPERTY: &str = "coracle.cluster.guards";
 
 /// Property name of [`Config::time_unit`].
 pub const CLOCK: &str = "aeron.cluster.clock";
@@ -175,8 +169,6 @@ runtime::config! {
     pub struct LimitsConfig {
         /// Maximum number of client sessions, open and pending.
         max_sessions: i32 = 10, "aeron.cluster.max.sessions";
-        /// Whether clients may tell the services which session they have, and when they leave.
-        allows_attachments: bool = true, "coracle.cluster.attach.clients";
         /// Whether all services of this member accept batches of numbered messages. If unset, a
         /// node asks its services, and assumes that those in other processes do not.
         accepts_batches: Option<bool> = None, "coracle.cluster.batches";
@@ -333,10 +325,6 @@ impl Config {
     /// # Errors
     /// No option has the name, or the text is not a valid value.
     pub fn set(&mut self, property: &str, text: &str) -> Result<(), SettingError> {
-        if property == WAL_PROPERTY {
-            self.member.guards = runtime::config::parse(WAL_PROPERTY, text)?;
-            return Ok(());
-        }
         if property == CLOCK {
             self.time_unit = runtime::config::parse::<Clock>(CLOCK, text)?.0;
             return Ok(());
@@ -358,15 +346,10 @@ impl Config {
         result
     }
 
-    /// Every option with its default. A renamed option has a row for each of its names.
+    /// Every option with its default.
     #[must_use]
     pub fn options() -> Vec<OptionRow> {
         let mut rows = MemberConfig::options();
-        if let Some(former) = rows.iter_mut().find(|row| row.property == FORMER_WAL_PROPERTY) {
-            let row = OptionRow { property: WAL_PROPERTY, ..former.clone() };
-            former.documentation = "Former name of `coracle.cluster.wal`.";
-            rows.push(row);
-        }
         rows.extend(ChannelsConfig::options());
         rows.extend(LimitsConfig::options());
         rows.extend(TimeoutsConfig::options());

@@ -66,9 +66,6 @@ pub enum IngressOutcome {
     Wait,
 }
 
-#[deprecated(note = "renamed to IngressOutcome")]
-#[doc(hidden)]
-pub type Taken = IngressOutcome;
 
 enum State {
     Requested(Pending<Subscription>),
@@ -328,10 +325,6 @@ pub trait IngressHandler {
     /// Handles a query, or a request for a query session.
     fn on_query_message(&mut self, _message: &FromQueryClient<'_>) {}
 }
-
-/// The earlier name of [`IngressHandler`].
-#[doc(hidden)]
-pub use self::IngressHandler as Taker;
 
 /// Decodes a message that [`SessionMessageHeader::split`] does not accept, and passes it to
 /// `handler`.

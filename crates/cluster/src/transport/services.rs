@@ -71,9 +71,6 @@ pub struct PendingServices {
     created: (Option<Publication>, Option<Subscription>),
 }
 
-#[deprecated(note = "renamed to PendingServices")]
-#[doc(hidden)]
-pub type Joining = PendingServices;
 
 impl PendingServices {
     /// Requests both streams from the driver.

@@ -59,7 +59,7 @@ impl Shared {
         let (_turn, mut end) = (self.recent.reads.acquire().await, FeedPlace::NEWEST);
         let answer = Box::pin(ask(self, caller, end)).await?;
         end.advance(&answer)?;
-        Ok((end, FeedPage::decode(&answer).is_ok_and(|it| it.status == PageStatus::SEES_ALL)))
+        Ok((end, FeedPage::decode(&answer).is_ok_and(|it| it.status == PageStatus::SeesAll)))
     }
 
     /// The page with the events after `place`, and the index of the first of them. `None` if there

@@ -46,7 +46,7 @@ pub struct BackupFlags {
     pub encryption: Option<driver::config::Encryption>,
 }
 
-/// All options of a backup, from all sources: the arguments of [`node::backup::launch_with`].
+/// All options of a backup, from all sources: the arguments of [`node::backup::launch`].
 #[derive(Debug)]
 pub struct BackupConfiguration {
     /// The options of the backup's driver, archive and event log.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use node::config::check_renamed;
 use node::settings::BASE_PORT;
 use node::{Config, Members, Profile, Settings, SettingsError};
 use runtime::config::{Setting, SettingError};
@@ -161,12 +160,9 @@ impl NodeOptions {
             let cause = "service and services are both given: give only one of them";
             return Err(error_in(line_of("services"), cause.to_string()));
         }
-        // Checks the properties here, where their lines are known. A renamed option may be given
-        // under both names, but only with the same value.
-        for (index, (name, text)) in options.properties.iter().enumerate() {
+        // Checks the properties here, where their lines are known.
+        for (name, text) in &options.properties {
             check_property(name, text).map_err(|cause| error_in(line_of(name), cause))?;
-            check_renamed(&options.properties[..=index])
-                .map_err(|error| error_in(line_of(name), error.to_string()))?;
         }
         let to_origin = |(name, line)| (name, format!("{}:{line}", path.display()));
         Ok((options, lines.into_iter().map(to_origin).collect()))
@@ -443,12 +439,6 @@ mod tests {
         assert_eq!(property, "node.toml:3: no option is called aeron.no.such");
         let value = refused("[properties]\n\"aeron.mtu.length\" = \"long\"");
         assert!(value.starts_with("node.toml:2: aeron.mtu.length=long: expected"), "{value}");
-        // `guards` is the former name of the option `wal`.
-        let [wal, guards] =
-            ["\"coracle.archive.wal\" = true", "\"coracle.archive.guards\" = false"];
-        let twice = refused(&format!("[properties]\n{guards}\n{wal}"));
-        assert!(twice.starts_with("node.toml:3: coracle.archive.wal=true: "), "{twice}");
-        assert!(twice.contains("coracle.archive.guards=false"), "{twice}");
         let table = refused("[properties]\naeron.mtu.length = 1408");
         assert!(table.contains("aeron: expected a string, a number"), "{table}");
     }

@@ -13,7 +13,6 @@ use std::fmt::{self, Display, Write as _};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use node::config::{check_renamed, present_name};
 use runtime::Nanos;
 use runtime::config::{OptionRow, SettingError, parse, variable_name};
 
@@ -206,20 +205,13 @@ impl GivenOptions {
         &mut self,
         mut set: impl FnMut(&str, &str) -> Result<(), SettingError>,
     ) -> Result<(), OptionsError> {
-        // The options applied so far, to check that a renamed option does not have different values
-        // under its two names.
-        let mut applied = Vec::new();
         // The last value of each option that the program does not have.
         let mut unsupported = BTreeMap::new();
         let mut warnings = Vec::new();
         for option in &self.options {
             let (name, value) = (option.name.as_str(), option.value.as_str());
             match set(name, value) {
-                Ok(()) => {
-                    applied.push((name.to_string(), value.to_string()));
-                    warnings.extend(self.warning_about_unit(option));
-                    check_renamed(&applied).map_err(|error| option.error(&error))?;
-                }
+                Ok(()) => warnings.extend(self.warning_about_unit(option)),
                 Err(SettingError::Unknown(_)) => {
                     unsupported.insert(name, option);
                 }
@@ -319,7 +311,7 @@ impl GivenOptions {
     pub(crate) fn configuration_with(&self, derived: &DerivedValues) -> String {
         let mut text = String::new();
         // An option that was renamed is listed only under its present name.
-        for row in self.rows.iter().filter(|row| present_name(row.property) == row.property) {
+        for row in &self.rows {
             let given = self.last(row.property).map(|it| (it.value.clone(), it.origin.to_string()));
             let (value, origin) = given
                 .or_else(|| derived.get(row.property).cloned())
@@ -342,7 +334,7 @@ impl GivenOptions {
 
     /// The last value given for this option, under its present or its former name.
     pub(crate) fn last(&self, name: &str) -> Option<&GivenOption> {
-        self.options.iter().rev().find(|option| present_name(&option.name) == name)
+        self.options.iter().rev().find(|option| option.name == name)
     }
 }
 

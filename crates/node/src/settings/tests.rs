@@ -91,7 +91,7 @@ fn both_profiles_sync_and_differ_in_timeouts_and_lengths() {
     };
     assert_eq!(defaults.archive.storage, storage);
     assert!(storage.file_sync_level == SyncLevel::Data && storage.record_checksum.is_some());
-    assert!(storage.has_wal() && defaults.cluster.member.guards);
+    assert!(storage.has_wal() && defaults.cluster.member.wal);
     assert_eq!(defaults.driver.terms, driver::config::TermConfig::default());
     assert_eq!(defaults.cluster.timeouts, cluster::config::TimeoutsConfig::default());
     assert_eq!(defaults.cluster.channels.log_channel, "aeron:udp?term-length=64m");
@@ -192,20 +192,6 @@ fn a_node_without_services_accepts_service_options() {
     assert_eq!(config.cluster.app_version.0, 512);
     let invalid = config.set("aeron.cluster.service.snapshot.threshold", "long");
     assert!(matches!(invalid, Err(SettingError::Invalid { .. })));
-}
-
-#[test]
-fn a_renamed_option_may_not_have_two_values() {
-    let config = |former: &str| {
-        let properties = [("coracle.archive.guards", former), ("coracle.archive.wal", "false")];
-        let properties = properties.map(|(name, text)| (name.to_string(), text.to_string()));
-        Settings { properties: properties.to_vec(), ..base_settings() }.config()
-    };
-    // `guards` is the former name of the option `wal`.
-    assert!(!config("false").unwrap().archive.storage.has_wal());
-    let expected = "coracle.archive.wal=false: coracle.archive.guards=true sets the same option: \
-                    give only one of them";
-    assert_eq!(config("true").unwrap_err().to_string(), expected);
 }
 
 #[test]

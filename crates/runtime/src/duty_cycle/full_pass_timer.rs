@@ -146,35 +146,7 @@ impl FullPassTimer {
     }
 }
 
-#[deprecated(note = "renamed to FullPassTimer")]
-#[doc(hidden)]
-pub type Pause = FullPassTimer;
 
-impl FullPassTimer {
-    #[deprecated(note = "renamed to set_awaited")]
-    #[doc(hidden)]
-    pub const fn hurry(&mut self, is_awaited: bool) {
-        self.set_awaited(is_awaited);
-    }
-
-    #[deprecated(note = "renamed to is_full_pass")]
-    #[doc(hidden)]
-    pub fn is_over(&mut self, now: Now) -> bool {
-        self.is_full_pass(now)
-    }
-
-    #[deprecated(note = "renamed to after_full_pass")]
-    #[doc(hidden)]
-    pub fn noted(&mut self, work: Work) -> Work {
-        self.after_full_pass(work)
-    }
-
-    #[deprecated(note = "renamed to after_short_pass")]
-    #[doc(hidden)]
-    pub fn short(&self, work: Work) -> Work {
-        self.after_short_pass(work)
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,5 @@
 //! The integration tests of this crate, in one program.
 
-mod earlier_names;
 mod failed_creation;
 mod failed_sync;
 mod lock_owners;

@@ -87,15 +87,11 @@ open_enum! {
         Missing = 1,
         /// Nothing: this feed never had the event that the reader names.
         OtherHistory = 2,
+        /// The events after its mark that the reader may see, because some are private.
+        Selected = 3,
+        /// Nothing: tells a gateway that asks for the newest place that its caller sees all events.
+        SeesAll = 4,
     }
-}
-
-// Further variants would break programs that match all of them.
-impl PageStatus {
-    /// The events after its mark that the reader may see, because some are private.
-    pub const SELECTED: Self = Self::Unknown(3);
-    /// Nothing: tells a gateway that asks for the newest place that its caller sees all events.
-    pub const SEES_ALL: Self = Self::Unknown(4);
 }
 
 messages! {

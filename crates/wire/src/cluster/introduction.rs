@@ -115,11 +115,6 @@ impl<'a> Introduction<'a> {
         rest.map_or(Ok(None), Self::decode)
     }
 
-    #[deprecated(note = "use `decode_after`")]
-    #[doc(hidden)]
-    pub fn behind(message: &'a [u8]) -> Result<Option<Self>, DecodeError> {
-        Self::decode_after(message)
-    }
 }
 
 #[cfg(test)]

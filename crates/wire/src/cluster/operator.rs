@@ -31,6 +31,16 @@ open_enum! {
         TransferLeadership = 8,
         /// Shows the rules of a typed service. If `member_id` is positive, switches to those first.
         Rules = 9,
+        /// Puts the newest format in force.
+        Activate = 101,
+        /// Accepts the state of a quorum that has no witness.
+        Confirm = 102,
+        /// Shows the members.
+        Members = 110,
+        /// Adds the member `member_id`.
+        AddMember = 111,
+        /// Removes the member `member_id`.
+        RemoveMember = 112,
     }
 }
 
@@ -45,6 +55,8 @@ open_enum! {
         Refused = 2,
         /// It was begun.
         Failed = 3,
+        /// It was begun, and may still take effect.
+        InDoubt = 4,
     }
 }
 

@@ -131,12 +131,6 @@ pub const fn reserved_value_of(position: Position) -> i64 {
     position.0.saturating_add(1)
 }
 
-#[deprecated(note = "renamed to reserved_value_of")]
-#[doc(hidden)]
-#[must_use]
-pub const fn mark_of(position: Position) -> i64 {
-    reserved_value_of(position)
-}
 
 /// Decodes the log position of a service from a reserved value; `None` if a service of Aeron wrote
 /// it.

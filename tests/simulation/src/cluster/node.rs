@@ -284,7 +284,8 @@ pub(super) fn launch_backup(
         keep: (config.cluster.snapshots.keep == 0).then_some(period),
         ..node::backup::agent_options(&config).map_err(|error| error.to_string())?
     };
-    let backup = node::backup::launch_with(config, options, report, ports, now);
+    let run = node::backup::Run::Continuous;
+    let backup = node::backup::launch(config, options, run, report, ports, now);
     Ok(Box::new(backup.map_err(|error| error.to_string())?))
 }
 
@@ -410,11 +411,10 @@ fn config_for(
     (storage.file_sync_level, storage.catalog_file_sync_level) = (plan.sync, plan.sync);
     storage.record_checksum = plan.checksums.then_some(Checksum::Crc32c);
     storage.replay_checksum = storage.record_checksum;
-    // `guards` is the former name of the option `wal`.
-    storage.guards = Some(plan.has_wal());
+    storage.wal = Some(plan.has_wal());
     let module = &mut config.cluster;
     module.member.error_buffer_length = 64 << 10;
-    module.member.guards = plan.has_wal();
+    module.member.wal = plan.has_wal();
     module.member.joins_from_snapshot = plan.joins;
     module.joins_without_older_terms = plan.joins_without_older_terms;
     module.channels.log_channel = plan.log_channel(member);

@@ -41,8 +41,7 @@ struct RecoveredState {
     candidate_term: LeadershipTermId,
 }
 
-/// Opens the cluster directory. With an odd seed there are no write-ahead logs (option `wal`,
-/// formerly `guards`).
+/// Opens the cluster directory. With an odd seed there are no write-ahead logs (option `wal`).
 ///
 /// The first attempt fails if the last heartbeat of the old process is younger than 10 s. In that
 /// case this function adds 11 s to `now`, tries again, and returns the directory together with
@@ -50,7 +49,7 @@ struct RecoveredState {
 fn open(seed: u64, ports: &Ports, now: Now) -> Result<(Directory, Outcome), String> {
     let mut config = Config::default();
     config.member.directory = PathBuf::from(DIRECTORY);
-    config.member.guards = seed.is_multiple_of(2);
+    config.member.wal = seed.is_multiple_of(2);
     config.member.error_buffer_length = 4 << 10;
     // The stream id 10 and the name of the authenticator are only written into the mark file.
     let open =

@@ -55,9 +55,7 @@ pub(super) fn config(has_checksums: bool) -> archive::Config {
     config.storage.file_sync_level = archive::config::SyncLevel::Data;
     config.storage.catalog_file_sync_level = archive::config::SyncLevel::Data;
     config.storage.record_checksum = has_checksums.then_some(archive::checksum::Checksum::Crc32c);
-    // `guards` is the former name of the option `coracle.archive.wal`. It turns on the write-ahead
-    // log of the catalog, and checksums of frame headers.
-    config.storage.guards = Some(has_checksums);
+    config.storage.wal = Some(has_checksums);
     config.control.channel = "aeron:udp?endpoint=10.0.0.1:8010".to_string();
     config.access.encryption = Some(driver::config::Encryption::Off);
     config

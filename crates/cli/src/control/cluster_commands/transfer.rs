@@ -1,6 +1,6 @@
 //! `coracle cluster transfer-leadership`: asks the leader to hand over to a follower.
 
-use cluster::control::{Request, UNKNOWN};
+use cluster::control::Request;
 use consensus::MemberId;
 use runtime::Nanos;
 use serde_json::json;
@@ -35,7 +35,7 @@ pub(crate) fn run(arguments: &Arguments, report: &mut Report<'_>) -> Result<(), 
     let Arguments { member, remote, to } = arguments;
     let request = Request::Transfer(to.map(MemberId));
     let Answer { outcome, text, leader } = execute(member, remote, request, TIMEOUT)?;
-    if outcome == UNKNOWN {
+    if outcome == Outcome::InDoubt {
         return Err(text.into());
     }
     let is_done = outcome == Outcome::Done;

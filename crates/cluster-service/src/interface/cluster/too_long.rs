@@ -24,7 +24,7 @@ impl Cluster<'_> {
         if marked.header.status != AnswerStatus::Executed {
             return;
         }
-        marked.header.status = AnswerStatus::TOO_LONG;
+        marked.header.status = AnswerStatus::TooLong;
         let lengths = [length, longest].map(|it| it.saturating_sub(MARKED_HEADER_LENGTH) as u64);
         let lengths = lengths.map(u64::to_le_bytes);
         // If this fails too, the client repeats its message.

@@ -150,7 +150,7 @@ fn a_process_that_is_superseded_learns_what_was_executed() {
     let answered = reply(&mut deduplication, &epoch_request(1, 5, 2, 1));
     assert_eq!(answered, Some((2, AnswerStatus::Executed)));
     assert_eq!(deduplication.admit(&epoch_request(1, 5, 1, 0)), Admission::Ignore);
-    let superseded = Some((3, AnswerStatus::SUPERSEDED));
+    let superseded = Some((3, AnswerStatus::Superseded));
     assert_eq!(reply(&mut deduplication, &epoch_request(1, 5, 3, 1)), superseded);
     assert_eq!(reply(&mut deduplication, &epoch_request(2, 5, 3, 2)), superseded);
     open_epoch(&mut deduplication, 5, 3);

@@ -13,19 +13,6 @@ pub enum Request {
 }
 
 impl Request {
-    /// Its [`Command`](wire::cluster::operator::Command) from another host. Programs may match that
-    /// type exhaustively, so it gets no further variants.
-    #[must_use]
-    pub const fn command_code(self) -> i32 {
-        100 + self as i32
-    }
-
-    /// The request with this [`Self::command_code`].
-    #[must_use]
-    pub fn of_command_code(code: i32) -> Option<Self> {
-        [Self::Activate, Self::Confirm].into_iter().find(|it| it.command_code() == code)
-    }
-
     /// What to print once it is done.
     #[must_use]
     pub fn result(self) -> String {

@@ -6,7 +6,7 @@ mod desk;
 mod execution;
 
 use client::{CorrelationId, ExclusivePublication, OfferError, Resource, Subscription};
-use consensus::{MemberChange, ModuleState};
+use consensus::ModuleState;
 use runtime::identity::Role;
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::operator::{Command, OperatorRequest, OperatorResponse, Outcome, STREAM};
@@ -223,13 +223,13 @@ impl Connection {
         let result = match (request.command, outcome) {
             (Command::FindLeader, _) => None,
             // `coracle member` repeats this request while it waits.
-            (command, _) if command == control::Request::Members.command().0 => None,
+            (Command::Members, _) => None,
             (Command::Describe, Outcome::Done) => {
                 (!std::mem::replace(&mut self.has_described, true)).then(|| "done".to_string())
             }
             (_, Outcome::Done) => Some(format!("done: {}", text.lines().next().unwrap_or(""))),
             (_, Outcome::Failed) => Some(format!("failed: {text}")),
-            (_, &control::UNKNOWN) => Some(format!("unknown: {text}")),
+            (_, Outcome::InDoubt) => Some(format!("unknown: {text}")),
             _ => Some(format!("refused: {text}")),
         };
         if let Some(result) = result {
@@ -249,13 +249,9 @@ impl Connection {
     }
 
     fn log(&self, member: &Member, request: &Request, result: &str) {
-        let change = match control::Request::of_command(request.command, request.member_id) {
-            Some(control::Request::ChangeMembers(change)) => Some(change),
-            _ => None,
-        };
         let command = match (request.command, request.member_id) {
-            (_, id) if matches!(change, Some(MemberChange::Add(_))) => format!("member add {id}"),
-            (_, id) if change.is_some() => format!("member remove {id}"),
+            (Command::AddMember, id) => format!("member add {id}"),
+            (Command::RemoveMember, id) => format!("member remove {id}"),
             (Command::FollowerSnapshot, _) => "snapshot --follower".to_string(),
             (Command::TransferLeadership, id @ 0..) => format!("transfer-leadership --to {id}"),
             (Command::TransferLeadership, _) => "transfer-leadership".to_string(),

@@ -64,12 +64,6 @@ impl LogFault {
         matches!(self, Self::Request(RequestError::Timeout { was_sent: true, .. }))
     }
 
-    #[deprecated(note = "renamed to is_fatal")]
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn is_loss(&self) -> bool {
-        self.is_fatal()
-    }
 
     /// Whether the archive or the driver is gone, the recording of the log failed, or the archive
     /// has too little disk space. The member then ends, because no election can repair that.

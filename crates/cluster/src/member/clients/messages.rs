@@ -42,8 +42,7 @@ pub(super) struct ClientMessageHandler<'a> {
     pub(super) is_ipc_allowed: bool,
     /// `None` unless the streams of clients are elastic.
     pub(super) room: Option<&'a Room>,
-    /// `None` if this member does not allow attachments.
-    pub(super) peers: Option<&'a Peers>,
+    pub(super) peers: &'a Peers,
     /// New sessions. The caller adds [`Origin::source`].
     pub(super) opened: Vec<(ClusterSessionId, Origin)>,
     pub(super) errors: Errors,
@@ -289,8 +288,8 @@ impl ClientMessageHandler<'_> {
                 let terms = Input::SessionTerms {
                     longest_message: length_max,
                     lack_of_room: lack_of_room.as_deref(),
-                    allows_attachments: self.peers.is_some_and(Peers::all_allow_attachments),
-                    allows_batches: self.peers.is_some_and(Peers::all_accept_batches),
+                    allows_attachments: self.peers.all_allow_attachments(),
+                    allows_batches: self.peers.all_accept_batches(),
                 };
                 core.handle(now, terms);
                 // Compares the newest session before and after the request, to find out whether the

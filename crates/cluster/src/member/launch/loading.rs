@@ -2,8 +2,8 @@
 //!
 //! A snapshot set consists of the snapshots of the module and of all services at one position.
 //! Before services load their snapshots, the module checks that the archive has them. With the
-//! option `coracle.cluster.wal` (`guards` in the code), the module also reads them to detect
-//! corruption. A service that has begun to load cannot always turn to another snapshot.
+//! option `coracle.cluster.wal`, the module also reads them to detect corruption.
+//! A service that has begun to load cannot always turn to another snapshot.
 //!
 //! A corrupt snapshot is repaired from the other members. If that takes long, or if a snapshot is
 //! missing, the member uses an older set, and replays more of the log.
@@ -95,7 +95,7 @@ impl ConsensusModule {
         let (handle, settings) = (resources.client.handle(), &resources.startup.settings);
         if let Some(id) = unchecked.pop_front() {
             let load = SnapshotLoad::check(archive, &handle, settings, &self.config, id, now);
-            return if self.config.member.guards { load } else { load.without_reading() };
+            return if self.config.member.wal { load } else { load.without_reading() };
         }
         let expected = Provenance {
             position: set.position,

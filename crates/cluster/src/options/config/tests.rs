@@ -104,17 +104,6 @@ fn a_heartbeat_interval_of_0_is_refused() {
 }
 
 #[test]
-fn write_ahead_logs_are_switched_on_by_either_name_of_the_option() {
-    for name in ["coracle.cluster.wal", "coracle.cluster.guards"] {
-        let mut config = Config::default();
-        config.set(name, "false").unwrap();
-        // The field still has the former name of the option.
-        assert!(!config.member.guards);
-        assert!(Config::options().iter().any(|row| row.property == name));
-    }
-}
-
-#[test]
 fn every_option_has_a_unique_name_by_which_it_can_be_set() {
     let options = Config::options();
     let mut names: Vec<_> = options.iter().map(|option| option.property).collect();

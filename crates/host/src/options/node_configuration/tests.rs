@@ -258,7 +258,7 @@ fn the_printed_configuration_has_all_that_keys_and_profile_have_set() {
     let values = node.config.derived_values();
     let parts =
         [driver::Config::options(), archive::Config::options(), cluster::config::Config::options()];
-    let names = parts.concat().into_iter().map(|row| node::config::present_name(row.property));
+    let names = parts.concat().into_iter().map(|row| row.property);
     let names = names.chain(crate::options::keys::KEYS.iter().flat_map(|key| key.sets.to_vec()));
     assert_eq!(names.filter(|name| !values.contains_key(name)).collect::<Vec<_>>(), [""; 0]);
 }

@@ -75,22 +75,6 @@ fn the_error_for_an_unreadable_file_has_the_cause() {
     assert_eq!(error("/dev/zero"), "/dev/zero: longer than 16 MiB");
 }
 
-#[test]
-fn a_renamed_option_may_not_have_two_values() {
-    // `guards` is the former name of `wal`.
-    let apply = |former: &str| {
-        let former = format!("coracle.archive.guards={former}");
-        let sources = sources(&[&former, "coracle.archive.wal=true"]);
-        let mut config = archive::Config::default();
-        let mut given = GivenOptions::read(&sources, &aeron::ARCHIVE, Vec::new()).unwrap();
-        let result = given.apply(|name, value| config.set(name, value));
-        result.map(|()| config.storage.has_wal()).map_err(|error| error.to_string())
-    };
-    assert_eq!(apply("true"), Ok(true));
-    let error = apply("false").unwrap_err();
-    assert!(error.starts_with("coracle.archive.wal=true: coracle.archive.guards=false "));
-}
-
 /// The options of a driver and its archive, from a file with this text.
 fn given_in_file(text: &str) -> GivenOptions {
     let rows = options_of_all([driver::Config::options(), archive::Config::options()]);
@@ -102,7 +86,7 @@ fn given_in_file(text: &str) -> GivenOptions {
 #[test]
 fn the_configuration_shows_where_each_value_comes_from_and_omits_application_properties() {
     let mut given = given_in_file(
-        "# options\naeron.mtu.length: 1400\ncoracle.archive.guards=true\n\
+        "# options\naeron.mtu.length: 1400\ncoracle.archive.wal=true\n\
          aeron.cluster.id=3\ndatabase.password=swordfish\naeron.password=swordfish",
     );
     given.add("aeron.dir", &"/dev/shm/app", "--dir");
@@ -116,7 +100,6 @@ fn the_configuration_shows_where_each_value_comes_from_and_omits_application_pro
     ] {
         assert!(configuration.lines().any(|it| it == line), "no line {line} in {configuration}");
     }
-    assert!(!configuration.contains("guards"), "{configuration}");
     assert!(!configuration.contains("swordfish"), "{configuration}");
 }
 

@@ -8,7 +8,7 @@ use archive_client::{ArchiveClient, NoCredentials, Recording};
 use client::{Client, Subscription};
 use cluster::config::{APP_VERSION, Config, Settings};
 use cluster::log_archive::{LogArchive, RequestToCore};
-use cluster::snapshot::{self, Provenance};
+use cluster::module_state::{self, Provenance};
 use cluster::snapshot_archive::{SnapshotLoad, SnapshotLoadError};
 use consensus::{
     ArchiveAction, ArchiveInput, ClusterSessionId, Consensus, CorrelationId, Input,
@@ -362,7 +362,7 @@ impl Fixture {
         for _ in 0..15_000 {
             let now = self.now(node);
             if load.poll(&mut archive, now, |item| core.restore(item))? {
-                return Ok(snapshot::messages(&core, expected).unwrap());
+                return Ok(module_state::messages(&core, expected).unwrap());
             }
             self.step();
         }
@@ -406,7 +406,7 @@ pub(crate) fn snapshot() -> (Vec<Vec<u8>>, Provenance) {
         time_unit: TimeUnit::Millis,
         app_version: APP_VERSION,
     };
-    (snapshot::messages(&core, provenance).unwrap(), provenance)
+    (module_state::messages(&core, provenance).unwrap(), provenance)
 }
 
 fn address(id: u8) -> IpAddr {

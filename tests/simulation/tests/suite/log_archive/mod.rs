@@ -9,7 +9,7 @@
 mod fixture;
 
 use cluster::log_archive::{LogFault, RequestToCore};
-use cluster::snapshot::Provenance;
+use cluster::module_state::Provenance;
 use cluster::snapshot_archive::SnapshotLoadError;
 use consensus::{ArchiveAction, ArchiveInput, MemberId, RecordingId};
 use fixture::Fixture;

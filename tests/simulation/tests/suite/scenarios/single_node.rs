@@ -62,12 +62,12 @@ fn random_settings(rng: &mut Rng) -> (String, bool) {
         ("aeron.archive.record.checksum", pick(&["CRC-32", "CRC-32C"])),
         ("aeron.archive.catalog.file.sync.level", "2"),
         ("aeron.archive.file.sync.level", pick(&["0", "1", "2"])),
-        ("coracle.archive.guards", pick(&["true", "false"])),
-        ("coracle.cluster.guards", pick(&["true", "false"])),
+        ("coracle.archive.wal", pick(&["true", "false"])),
+        ("coracle.cluster.wal", pick(&["true", "false"])),
     ];
     options.retain(|_| rng.chance(0.3));
     let level = options.iter().find(|it| it.0 == "aeron.archive.file.sync.level").map(|it| it.1);
-    // The catalog must be synced if it has a write-ahead log (`guards`), and at least at the sync
+    // The catalog must be synced if it has a write-ahead log (`wal`), and at least at the sync
     // level of the recordings.
     if level.is_some() || options.iter().any(|(name, _)| name.starts_with("coracle.archive")) {
         options.push(("aeron.archive.catalog.file.sync.level", "2"));

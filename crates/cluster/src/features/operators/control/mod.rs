@@ -17,7 +17,7 @@ use wire::counters::table::CounterRow;
 
 pub use crate::features::members::overview::Part;
 pub use request::Request;
-pub use verdict::{Done, Doubt, Failure, UNKNOWN, Verdict};
+pub use verdict::{Done, Doubt, Failure, Verdict};
 
 use super::SUSPENSIONS;
 use crate::counters::Gauge;

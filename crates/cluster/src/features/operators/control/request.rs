@@ -33,12 +33,6 @@ pub enum Request {
     ChangeMembers(MemberChange),
 }
 
-/// The codes of commands. Programs may match [`Command`] exhaustively, so it gets no further
-/// variants.
-const LIST_MEMBERS: i32 = 110;
-const ADD_MEMBER: i32 = 111;
-const REMOVE_MEMBER: i32 = 112;
-
 /// The requests that the control toggle takes.
 const TOGGLES: [(Request, Toggle, Command); 5] = [
     (Request::Suspend, Toggle::Suspend, Command::Suspend),
@@ -74,12 +68,11 @@ impl Request {
             Self::Switch(rules) => (Command::Rules, rules),
             Self::Limits => Command::of_limits(0),
             Self::SetLimit(packed) => Command::of_limits(packed),
-            Self::Fingerprints(request) => (Command::from_code(request.command_code()), -1),
-            Self::Members => (Command::from_code(LIST_MEMBERS), -1),
-            Self::ChangeMembers(MemberChange::Add(id)) => (Command::from_code(ADD_MEMBER), id.0),
-            Self::ChangeMembers(MemberChange::Remove(id)) => {
-                (Command::from_code(REMOVE_MEMBER), id.0)
-            }
+            Self::Fingerprints(fingerprints::Request::Activate) => (Command::Activate, -1),
+            Self::Fingerprints(fingerprints::Request::Confirm) => (Command::Confirm, -1),
+            Self::Members => (Command::Members, -1),
+            Self::ChangeMembers(MemberChange::Add(id)) => (Command::AddMember, id.0),
+            Self::ChangeMembers(MemberChange::Remove(id)) => (Command::RemoveMember, id.0),
             _ => {
                 let row = TOGGLES.into_iter().find(|it| it.0 == self);
                 (row.map_or(Command::FollowerSnapshot, |it| it.2), -1)
@@ -98,15 +91,12 @@ impl Request {
             }
             (Command::Rules, _) if argument > 0 => Self::Switch(argument),
             (Command::Rules, _) => Self::Rules,
-            (Command::Unknown(LIST_MEMBERS), _) => Self::Members,
-            (Command::Unknown(ADD_MEMBER), _) => {
-                Self::ChangeMembers(MemberChange::Add(MemberId(argument)))
-            }
-            (Command::Unknown(REMOVE_MEMBER), _) => {
+            (Command::Activate, _) => Self::Fingerprints(fingerprints::Request::Activate),
+            (Command::Confirm, _) => Self::Fingerprints(fingerprints::Request::Confirm),
+            (Command::Members, _) => Self::Members,
+            (Command::AddMember, _) => Self::ChangeMembers(MemberChange::Add(MemberId(argument))),
+            (Command::RemoveMember, _) => {
                 Self::ChangeMembers(MemberChange::Remove(MemberId(argument)))
-            }
-            (Command::Unknown(code), _) => {
-                Self::Fingerprints(fingerprints::Request::of_command_code(code)?)
             }
             _ => TOGGLES.into_iter().find(|it| it.2 == command)?.0,
         })

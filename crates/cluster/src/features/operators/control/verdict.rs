@@ -6,10 +6,6 @@ use wire::cluster::operator::Outcome;
 
 use crate::features::rules::SwitchError;
 
-/// The outcome of [`Failure::Unknown`] on the wire. Programs may match [`Outcome`] exhaustively, so
-/// it gets no further variants.
-pub const UNKNOWN: Outcome = Outcome::Unknown(4);
-
 /// What has become of a request.
 pub type Verdict = Result<Done, Failure>;
 
@@ -100,7 +96,7 @@ impl Failure {
             | Self::NotTransferred(_)
             | Self::NotSwitched(_)
             | Self::NotChanged(_) => Outcome::Failed,
-            Self::Unknown(_) => UNKNOWN,
+            Self::Unknown(_) => Outcome::InDoubt,
         }
     }
 }
