@@ -34,6 +34,7 @@ pub mod random;
 pub mod secret;
 #[doc(hidden)]
 pub mod snapshot_files;
+pub mod sources;
 #[doc(hidden)]
 pub mod tables;
 pub mod utc;

@@ -491,7 +491,7 @@ impl ClusterBackup {
             members,
             feed,
             pruning: pruning::Pruning::default(),
-            attempts: attempts::Attempts::default(),
+            attempts: attempts::Attempts::new(),
             next_stop_check: now.mono,
         }
     }

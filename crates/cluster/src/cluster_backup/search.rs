@@ -71,8 +71,8 @@ impl Search {
             deadline: now.mono + context.config.response_timeout,
         };
         match first {
-            Some(endpoint) => search.ask(endpoint, context, now),
-            None => search.ask_the_rest(context, now),
+            Some(endpoint) => search.ask(endpoint, context),
+            None => search.ask_the_rest(context),
         }
         search
     }
@@ -96,14 +96,14 @@ impl Search {
         for endpoint in leaders {
             if !self.has_asked(&endpoint) && self.named_leader_count < NAMED_LEADERS_MAX {
                 self.named_leader_count += 1;
-                self.ask(endpoint, context, now);
+                self.ask(endpoint, context);
             }
         }
         let is_repeat_due = now.mono >= self.next_repeat;
         self.asked.iter_mut().for_each(|member| member.send(is_repeat_due));
         if is_repeat_due {
             self.next_repeat = now.mono + REPEAT_INTERVAL;
-            self.ask_the_rest(context, now);
+            self.ask_the_rest(context);
         }
         self.conclude(context, now)
     }
@@ -150,16 +150,16 @@ impl Search {
         self.asked.iter().any(|member| member.endpoint == endpoint)
     }
 
-    fn ask_the_rest(&mut self, context: &SearchContext<'_>, now: Now) {
+    fn ask_the_rest(&mut self, context: &SearchContext<'_>) {
         for endpoint in std::mem::take(&mut self.unasked) {
-            self.ask(endpoint, context, now);
+            self.ask(endpoint, context);
         }
     }
 
-    fn ask(&mut self, endpoint: String, context: &SearchContext<'_>, now: Now) {
+    fn ask(&mut self, endpoint: String, context: &SearchContext<'_>) {
         self.unasked.retain(|it| *it != endpoint);
         if !self.has_asked(&endpoint) {
-            let query = begin_query(&endpoint, context, now);
+            let query = begin_query(&endpoint, context);
             self.asked.push(AskedMember { endpoint, query, reply: None });
         }
     }
@@ -196,13 +196,11 @@ impl AskedMember {
 fn begin_query(
     endpoint: &str,
     SearchContext { config, credentials, handle, rules, .. }: &SearchContext<'_>,
-    now: Now,
 ) -> Result<Query, BackupError> {
     let channel = match *rules {
         Some(rules) => with_standby(config.consensus_uri()?, rules, config.interval),
         None => config.consensus_uri()?,
     };
     let replies = (&channel, StreamId(config.consensus_stream_id));
-    let deadline = now.mono + config.response_timeout;
-    Query::with_reply_channel(replies, endpoint, credentials, handle, deadline)
+    Query::with_reply_channel(replies, endpoint, credentials, handle)
 }

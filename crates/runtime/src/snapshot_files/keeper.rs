@@ -10,8 +10,9 @@ use wire::cluster::files::{FileList, FilePiece, PieceStatus, Span};
 
 use super::chain::{Chain, Hope, Lack, Retention};
 use super::disk::{Disk, Name, POLL_INTERVAL, RETRY_INTERVAL, Stored, Task};
+use super::download::{Download, Wanted};
 use super::events::{Chunk, Content};
-use super::search::{Search, Sources, Wanted};
+use super::search::{PACE, Search};
 use super::writer::{Change, Failure, Listing, Writer};
 use crate::point::is_bug_injected;
 use crate::{Nanos, Ports, Work};
@@ -85,7 +86,9 @@ pub struct Keeper {
     failing: Option<(Span, u32, Nanos)>,
     scrub: Round,
     has_scrubbed: bool,
-    sources: Sources,
+    download: Download,
+    /// The sources that have not answered, and are left out until the next pass over the files.
+    silent: Vec<i32>,
     search: Option<Box<Search>>,
     searches: Round,
     /// Whether this round includes the lost files, and when the next one does.
@@ -119,7 +122,8 @@ impl Keeper {
             failing: None,
             scrub: Round { below: i64::MAX, next: now },
             has_scrubbed: false,
-            sources: Sources { last_correlation_id: now.0, ..Sources::default() },
+            download: Download::new(PACE, now.0),
+            silent: Vec::new(),
             search: None,
             searches: Round { below: i64::MAX, next: now },
             retries: (true, now),
@@ -184,11 +188,10 @@ impl Keeper {
         }
     }
 
-    /// Names the members to ask.
+    /// Names the members to ask, the best last.
     pub fn set_sources(&mut self, ids: &[i32]) {
-        let is_same = |it: &Vec<i32>| it.len() == ids.len() && ids.iter().all(|id| it.contains(id));
-        if !self.sources.ids.as_ref().is_some_and(is_same) {
-            (self.sources.ids, self.search) = (Some(ids.to_vec()), None);
+        if self.download.set_ids(ids.iter().rev().copied()) {
+            self.search = None;
             self.search_again();
         }
     }
@@ -201,13 +204,13 @@ impl Keeper {
 
     /// The request to send.
     pub const fn take_request(&mut self) -> Option<Wanted> {
-        self.sources.request.take()
+        self.download.request.take()
     }
 
     /// Takes a part of an answer.
     pub fn on_piece(&mut self, piece: &FilePiece<'_>, now: Nanos) {
-        let Self { search: Some(search), sources, reader, chain, .. } = self else { return };
-        search.on_piece((piece, now), (sources, reader), |span| chain.accepts(span));
+        let Self { search: Some(search), download, reader, chain, .. } = self else { return };
+        search.on_piece((piece, now), (download, reader), |span| chain.accepts(span));
         self.wake();
     }
 
@@ -451,8 +454,9 @@ impl Keeper {
     /// Returns whether a search has ended.
     fn search(&mut self, now: Nanos) -> bool {
         let mut has_ended = false;
-        let (sources, reader) = (&mut self.sources, &mut self.reader);
-        if let Some(search) = self.search.take_if(|it| it.poll(sources, reader, now)) {
+        let (download, reader) = (&mut self.download, &mut self.reader);
+        if let Some(search) = self.search.take_if(|it| it.poll(download, reader, now)) {
+            self.silent.extend(&search.silent);
             self.conclude(*search, now);
             has_ended = true;
         }
@@ -469,17 +473,17 @@ impl Keeper {
                 true => self.retries.1 = now + LOST_RETRY_INTERVAL,
                 false => self.retries.0 = now >= self.retries.1,
             }
-            self.sources.silent.clear();
+            self.silent.clear();
             self.searches = Round { below: i64::MAX, next: now + RETRY_INTERVAL };
             return has_ended;
         };
         if self.writer.copy_count() < UNWRITTEN_COPIES_MAX {
             self.searches.below = link.span.last.number;
             if self.writer.pending(Name::Events(link.span)).is_none() {
-                self.search = Some(Box::new(Search::new(link, &self.sources, &mut self.reader)));
-                self.search
-                    .iter_mut()
-                    .for_each(|it| _ = it.poll(&mut self.sources, &mut self.reader, now));
+                let Self { download, silent, reader, .. } = self;
+                let mut search = Search::new(link, download, silent, reader);
+                search.poll(download, reader, now);
+                self.search = Some(Box::new(search));
             }
         }
         has_ended

@@ -12,6 +12,7 @@
 
 mod chain;
 mod disk;
+mod download;
 mod events;
 mod keeper;
 mod offline;
@@ -21,9 +22,9 @@ mod writer;
 
 pub use chain::{Lack, Retention};
 pub use disk::{FILE_LENGTH_MAX, Stored, Task};
+pub use download::Wanted;
 pub use events::{Chunk, Content};
 pub use keeper::{Keeper, Place, Summary};
 pub use offline::{Verified, put_back, put_back_some, verify};
-pub use search::Wanted;
 pub use shelf::{Shelf, check_table_file, copy_table_file};
 pub use writer::Failure;

@@ -2,10 +2,12 @@
 //! piece, and passes the piece to the archive, which says what is wanted next.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use archive_client::{PieceOrigin, PieceOutcome, Request};
 use consensus::repair::may_take;
 use consensus::{LeadershipTermId, MemberId, RecordingId, SnapshotEntry};
+use runtime::sources::{Next, Pace, Sources};
 use runtime::{Nanos, Now};
 use wire::cluster::repair::{Piece, PieceRequest};
 use wire::message::Message as _;
@@ -15,12 +17,10 @@ use super::failures::{Answers, Failures, Subject};
 use super::survey::{Range, Survey};
 use super::{OF_LOG, Parts, cut};
 use crate::log::seed;
-use crate::options::config::Settings;
 
-/// How long one member may take to answer, before the next is asked.
-const ANSWER_TIMEOUT: Nanos = Nanos::from_millis(500);
-/// A request is repeated at this interval: it is dropped while its stream is not connected.
-const SEND_INTERVAL: Nanos = Nanos::from_millis(50);
+/// A request is dropped while its stream is not connected, so it is repeated soon.
+const PACE: Pace =
+    Pace { repeat: Nanos::from_millis(50), silence_max: Nanos::from_millis(500), ..Pace::DEFAULT };
 
 /// The work on one hole.
 struct Attempt {
@@ -29,25 +29,16 @@ struct Attempt {
     rest: (Range, usize),
     /// The request for the first piece of that part.
     request: Option<PieceRequest>,
-    /// The members that may have that piece. The last one is asked.
-    unasked: Vec<MemberId>,
+    /// The other members. The one that has last answered is first.
+    members: Vec<MemberId>,
     answers: Answers,
-    step: Step,
-}
-
-enum Step {
-    Next,
-    Asking {
-        next_send: Nanos,
-        deadline: Nanos,
-    },
     /// The archive writes the piece of this member, or one that this member has made itself.
-    Writing(Option<MemberId>, Request<PieceOutcome>),
+    writing: Option<(Option<MemberId>, Request<PieceOutcome>)>,
 }
 
 pub(super) struct Asker {
-    /// The other members, and when each has last answered. The latest is last, and is asked first.
-    members: Vec<(MemberId, Option<Nanos>)>,
+    sources: Sources<MemberId>,
+    last_answers: BTreeMap<MemberId, Nanos>,
     attempt: Option<Attempt>,
     pub(super) failures: Failures,
     pub(super) closed_count: i64,
@@ -55,10 +46,10 @@ pub(super) struct Asker {
 }
 
 impl Asker {
-    pub(super) fn new(settings: &Settings) -> Self {
-        let others = settings.members.iter().filter(|member| member.id != settings.own.id);
+    pub(super) fn new() -> Self {
         Self {
-            members: others.map(|member| (member.id, None)).collect(),
+            sources: Sources::new(PACE),
+            last_answers: BTreeMap::new(),
             attempt: None,
             failures: Failures::default(),
             closed_count: 0,
@@ -71,19 +62,18 @@ impl Asker {
     }
 
     pub(super) fn last_answer_of(&self, member: MemberId) -> Option<Nanos> {
-        self.members.iter().find(|(id, _)| *id == member)?.1
+        self.last_answers.get(&member).copied()
     }
 
     pub(super) fn on_piece(&mut self, parts: &mut Parts<'_>, piece: &Piece<'_>, now: Now) {
         let sender = MemberId(piece.member_id);
-        self.members.retain(|(id, _)| *id != sender);
-        self.members.push((sender, Some(now.mono)));
+        self.last_answers.insert(sender, now.mono);
         let Some(attempt) = self.attempt.as_mut().filter(|it| it.is_answered_by(piece)) else {
             return;
         };
         attempt.answers.on_snapshot(Position(piece.newest_snapshot_position));
         if piece.bytes.is_empty() {
-            return attempt.exclude(sender, !piece.is_starting);
+            return attempt.exclude(&mut self.sources, sender, !piece.is_starting);
         }
         let (((position, _), offset), id) = (attempt.rest, attempt.subject.recording_id());
         let claim = parts.core.and_then(|core| core.status().piece_claim(position));
@@ -91,10 +81,11 @@ impl Asker {
         let (bytes, origin) = match (attempt.subject, attempt.request.zip(end)) {
             (Subject::Snapshot(_), _) => (piece.bytes, PieceOrigin::OtherStream),
             (_, Some((request, end))) => (cut(piece.bytes, &request, end), PieceOrigin::SameStream),
-            (_, None) => return attempt.exclude(sender, false),
+            (_, None) => return attempt.exclude(&mut self.sources, sender, false),
         };
         let write = parts.archive.write_piece(id.0, position, offset, bytes, origin);
-        attempt.step = Step::Writing(Some(sender), write);
+        attempt.writing = Some((Some(sender), write));
+        self.sources.on_data(sender, now.mono);
     }
 
     /// Returns the amount of work done.
@@ -115,7 +106,7 @@ impl Asker {
         let Some(mut attempt) = self.attempt.take() else { return 0 };
         let ((_, end), _) = attempt.rest;
         let mut done = 0;
-        if let Step::Writing(sender, write) = attempt.step
+        if let Some((sender, write)) = attempt.writing
             && let Some(outcome) = parts.archive.take(write)
         {
             done = 1;
@@ -130,13 +121,13 @@ impl Asker {
                     attempt = self.begin(parts, attempt.subject, ((position, end), offset));
                 }
                 result => {
-                    attempt.step = Step::Next;
-                    sender.inspect(|&sender| attempt.exclude(sender, result.is_ok()));
+                    attempt.writing = None;
+                    sender.inspect(|&id| attempt.exclude(&mut self.sources, id, result.is_ok()));
                     attempt.answers.error = result.err().map(|error| error.to_string());
                 }
             }
         }
-        if attempt.ask(parts, now) {
+        if attempt.ask(&mut self.sources, parts, now) {
             self.attempt = Some(attempt);
         } else {
             let Attempt { subject, rest: (hole, _), answers, .. } = attempt;
@@ -163,7 +154,7 @@ impl Asker {
         due.min_by_key(|it| (retry_at(it), Reverse(position(it))))
     }
 
-    fn begin(&self, parts: &mut Parts<'_>, subject: Subject, rest: (Range, usize)) -> Attempt {
+    fn begin(&mut self, parts: &mut Parts<'_>, subject: Subject, rest: (Range, usize)) -> Attempt {
         let (((position, _), offset), cluster_id) = (rest, parts.settings.cluster_id);
         let request = |term: LeadershipTermId, snapshot_position, service_id| PieceRequest {
             position: position.0,
@@ -184,15 +175,16 @@ impl Asker {
                 (claim.map(|claim| request(claim.term, OF_LOG, -1)), seed)
             }
         };
-        let step = seed.map_or(Step::Next, |frame| {
+        let writing = seed.map(|frame| {
             let (id, origin) = (subject.recording_id().0, PieceOrigin::SameStream);
-            Step::Writing(None, parts.archive.write_piece(id, position, 0, &frame, origin))
+            (None, parts.archive.write_piece(id, position, 0, &frame, origin))
         });
         // The members may have changed since the start.
         let listed = parts.settings.members.iter().map(|it| it.id);
-        let mut unasked: Vec<_> = listed.filter(|&id| id != parts.settings.own.id).collect();
-        unasked.sort_by_key(|id| self.members.iter().position(|it| it.0 == *id));
-        Attempt { subject, rest, request, answers: Answers::new(&unasked), unasked, step }
+        let mut members: Vec<_> = listed.filter(|&id| id != parts.settings.own.id).collect();
+        members.sort_by_key(|&id| Reverse((self.last_answer_of(id), id)));
+        self.sources.begin_round();
+        Attempt { subject, rest, request, answers: Answers::new(&members), members, writing }
     }
 }
 
@@ -213,42 +205,30 @@ impl Attempt {
                 && request.service_id == piece.service_id
         };
         // A member that has timed out still counts, but none that has answered before.
-        matches!(self.step, Step::Asking { .. })
+        self.writing.is_none()
             && self.request.as_ref().is_some_and(is_same)
             && self.answers.is_open(MemberId(piece.member_id))
     }
 
     /// Stops asking a member for this piece. `is_lacking` means that it has none that fits.
-    fn exclude(&mut self, member: MemberId, is_lacking: bool) {
-        if self.unasked.last() == Some(&member) {
-            self.step = Step::Next;
-        }
-        self.unasked.retain(|&id| id != member);
+    fn exclude(&mut self, sources: &mut Sources<MemberId>, member: MemberId, is_lacking: bool) {
+        sources.end_turn(member);
         if is_lacking {
             self.answers.on_lacking(member);
         }
     }
 
     /// Sends the request if that is due. Returns false once no member is left to ask.
-    fn ask(&mut self, parts: &mut Parts<'_>, now: Now) -> bool {
-        let (next_send, deadline) = match self.step {
-            Step::Writing(..) => return true,
-            Step::Asking { next_send, deadline } if now.mono < deadline => (next_send, deadline),
-            Step::Asking { .. } | Step::Next => {
-                if matches!(self.step, Step::Asking { .. }) {
-                    self.unasked.pop();
-                }
-                (now.mono, now.mono + ANSWER_TIMEOUT)
-            }
-        };
-        let (Some(&member), Some(request)) = (self.unasked.last(), self.request) else {
-            return false;
-        };
-        if now.mono >= next_send {
-            self.step = Step::Asking { next_send: now.mono + SEND_INTERVAL, deadline };
+    fn ask(&self, sources: &mut Sources<MemberId>, parts: &mut Parts<'_>, now: Now) -> bool {
+        if self.writing.is_some() {
+            return true;
+        }
+        let Some(request) = self.request else { return false };
+        let next = sources.poll(&self.members, now.mono);
+        if let Next::Ask(member) = next {
             parts.peers.send_claim(now.mono);
             parts.peers.send_to(member, |buffer| request.encode(buffer));
         }
-        true
+        next != Next::Exhausted
     }
 }

@@ -95,7 +95,7 @@ impl Repair {
         Self {
             given_up,
             survey: Survey::default(),
-            asker: Asker::new(settings),
+            asker: Asker::new(),
             giver: Giver::default(),
             counters: CounterSet::new(handle, settings.cluster_id),
         }

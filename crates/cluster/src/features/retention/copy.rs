@@ -3,6 +3,7 @@
 use archive_client::{ArchiveClient, Deletion, Secret};
 use client::Handle;
 use consensus::{MemberId, RecordingId, SnapshotEntry, SnapshotSet};
+use runtime::sources::{Pace, Sources};
 use runtime::{Nanos, Now};
 use wire::cluster::retention::RECORD_RATE_KEY;
 use wire::position::{Position, StreamId};
@@ -12,28 +13,38 @@ use super::config::Rate;
 use super::status::Status;
 use crate::options::config::Settings;
 use crate::options::members::ClusterMember;
-use crate::snapshots::remote::{Snapshot, SnapshotCopies, SourceArchive};
+use crate::snapshots::remote::{BackupError, Snapshot, SnapshotCopies, SourceArchive};
 
-/// Pause after the first failed copy. It doubles with each further failure in a row.
-const FIRST_PAUSE: Nanos = Nanos::from_millis(200);
-const DOUBLINGS_MAX: u32 = 8;
+/// A copy fails if it has not grown for a while, so that a sick source cannot keep this member from
+/// the snapshots of the others. A copy is long and not urgent, so no second source is asked.
+const PACE: Pace = Pace {
+    silence_max: Nanos::from_secs(10),
+    first_pause: Nanos::from_millis(200),
+    pause_max: Nanos::from_secs(50),
+    ..Pace::DEFAULT
+};
 /// Failures are reported once there were this many in a row. A single one is normal: the source may
 /// not have stopped its recording yet.
 const FAILURES_UNTIL_REPORT: u32 = 3;
-/// A copy fails if it has not grown for this time, so that a sick source cannot keep this member
-/// from the snapshots of the others.
-const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(10);
+/// Time between two checks whether a copy has grown.
+const CHECK_INTERVAL: Nanos = Nanos::from_secs(1);
 /// How long the deletion of an incomplete copy is retried while the archive refuses it.
 const DELETION_TIMEOUT: Nanos = Nanos::from_secs(10);
 
 /// Copies one snapshot at a time. A `Copier` must be replaced when the session with this member's
 /// archive ends.
-#[derive(Default)]
 pub(super) struct Copier {
     current: Option<Current>,
     deletions: Vec<Deletion>,
-    failures: u32,
+    sources: Sources<MemberId>,
     retry_at: Nanos,
+}
+
+impl Default for Copier {
+    fn default() -> Self {
+        let sources = Sources::new(PACE);
+        Self { current: None, deletions: Vec::new(), sources, retry_at: Nanos(0) }
+    }
 }
 
 struct Current {
@@ -54,20 +65,18 @@ impl Current {
         &mut self,
         archive: &mut ArchiveClient,
         handle: &Handle,
+        sources: &mut Sources<MemberId>,
         now: Nanos,
-    ) -> Result<(), String> {
-        let is_complete = self.copies.poll(archive, &self.source, handle);
+    ) -> Result<(), BackupError> {
         let is_check_due = self.progress.is_none_or(|(_, due)| now >= due);
-        if is_complete.map_err(|error| error.to_string())? || !is_check_due {
+        if self.copies.poll(archive, &self.source, handle)? || !is_check_due {
             return Ok(());
         }
         let reached = (self.copies.copied().len(), self.copies.current_position(handle, archive));
-        match self.progress.replace((reached, now + PROGRESS_TIMEOUT)) {
-            Some((earlier, _)) if earlier == reached => {
-                Err("the copy makes no progress".to_string())
-            }
-            _ => Ok(()),
+        if self.progress.replace((reached, now + CHECK_INTERVAL)).is_none_or(|it| it.0 != reached) {
+            sources.on_data(self.member, now);
         }
+        sources.take_silent(now).map_or(Ok(()), |_| Err(BackupError::Stalled))
     }
 }
 
@@ -87,7 +96,7 @@ impl Copier {
     /// The member to copy from, if one has a snapshot that this member could use.
     /// Followers are preferred, and after a failure the next member is tried.
     pub(super) fn choose<'a>(
-        &self,
+        &mut self,
         own: &Status,
         others: &[&'a Status],
         (is_usable, leader): (impl Fn(&SnapshotSet) -> bool, Option<MemberId>),
@@ -98,10 +107,14 @@ impl Copier {
         }
         let sets = others.iter().filter_map(|status| status.newest.as_ref()).map(|(set, _)| set);
         let newest = sets.filter(|set| is_usable(set)).map(|set| set.position).max()?;
-        let mut sources = others.to_vec();
-        sources.retain(|status| status.snapshot_position() == newest);
-        sources.sort_by_key(|status| Some(status.member) == leader);
-        sources.get(self.failures as usize % sources.len()).copied()
+        let holders = others.iter().filter(|status| status.snapshot_position() == newest);
+        let mut ids: Vec<_> = holders.map(|status| status.member).collect();
+        ids.sort_by_key(|&id| Some(id) == leader);
+        if self.sources.choose(&ids).is_none() {
+            self.sources.begin_round();
+        }
+        let chosen = self.sources.choose(&ids)?;
+        others.iter().copied().find(|status| status.member == chosen)
     }
 
     /// Begins to copy the newest snapshot of the member that has sent `status`. The archive of that
@@ -149,10 +162,9 @@ impl Copier {
         }
         let current = self.current.as_mut()?;
         let error = answered
-            .map_err(|it| it.to_string())
-            .and_then(|()| current.poll(archive, handle, now.mono))
+            .and_then(|()| current.poll(archive, handle, &mut self.sources, now.mono))
             .err()?;
-        let cause = current.last_error.take().unwrap_or(error);
+        let cause = current.last_error.take().unwrap_or_else(|| error.to_string());
         self.fail(&cause, archive, now)
     }
 
@@ -167,9 +179,9 @@ impl Copier {
         let member = self.current.as_ref()?.member;
         let text = format!("cannot copy the snapshot of member {}: {cause}", member.0);
         self.discard(archive, now);
-        self.retry_at = now.mono + Nanos(FIRST_PAUSE.0 << self.failures.min(DOUBLINGS_MAX));
-        self.failures = self.failures.saturating_add(1);
-        (self.failures >= FAILURES_UNTIL_REPORT).then_some(text)
+        self.sources.end_turn(member);
+        self.retry_at = now.mono + self.sources.back_off();
+        (self.sources.failure_count() >= FAILURES_UNTIL_REPORT).then_some(text)
     }
 
     pub(super) fn complete(&self) -> Option<CompleteCopy<'_>> {
@@ -181,7 +193,7 @@ impl Copier {
 
     /// Called when recording.log names the complete copy.
     pub(super) fn on_added_to_recording_log(&mut self) {
-        (self.current, self.failures) = (None, 0);
+        (self.current, self.sources) = (None, Sources::new(PACE));
     }
 
     /// Deletes the recordings of the present copy.

@@ -6,17 +6,23 @@ use std::ops::RangeInclusive;
 use archive_client::{ArchiveClient, Connecting, NoCredentials, Recording, Request};
 use client::{FragmentAssembler, Pending, Subscription};
 use consensus::{MemberId, RecordingId, SnapshotEntry, SnapshotSet, newest_snapshot};
+use runtime::sources::{Next, Pace, Sources};
 use runtime::{Nanos, Now};
 use wire::position::{Position, StreamId};
 use wire::uri::{ChannelUri, key};
 
 use super::{JoinContext, JoinError};
 use crate::options::channels;
-use crate::snapshots::remote::{Query, SourceArchive};
+use crate::snapshots::remote::{BackupError, Query, Source, SourceArchive};
 use crate::transport::peers::request::QUERY_ALIAS;
 
 /// How long another member, or its archive, may take to answer.
 const RESPONSE_TIMEOUT: Nanos = Nanos::from_secs(3);
+/// A query needs a stream in each direction, so the first answer takes a while.
+const PACE: Pace =
+    Pace { repeat: Nanos::from_millis(500), silence_max: RESPONSE_TIMEOUT, ..Pace::DEFAULT };
+/// Maximum number of fragments that one pass reads.
+const FRAGMENT_LIMIT: usize = 10;
 
 /// How to reach the archive of a member.
 pub(super) fn archive_of(
@@ -82,9 +88,9 @@ pub(super) struct SnapshotSearch {
     subscribing: Pending<Subscription>,
     replies: Option<Subscription>,
     assembler: FragmentAssembler,
-    /// The members that have not been asked yet.
-    candidates: VecDeque<MemberId>,
-    query: Option<(MemberId, Query)>,
+    candidates: Vec<MemberId>,
+    sources: Sources<MemberId>,
+    queries: Vec<(MemberId, Query)>,
     /// For the error log: why each member that was asked could not supply a snapshot.
     reasons: Vec<String>,
 }
@@ -102,8 +108,13 @@ impl SnapshotSearch {
         let settings = context.settings;
         let ids = settings.members.iter().map(|member| member.id);
         let followers = ids.filter(|&id| id != settings.own.id && Some(id) != leader);
-        let mut candidates: VecDeque<_> = leader.into_iter().chain(followers).collect();
-        candidates.rotate_left(failed_attempts % candidates.len().max(1));
+        let mut candidates: Vec<_> = leader.into_iter().chain(followers).collect();
+        let mut sources = Sources::new(PACE);
+        if let (1.., count @ 1..) = (failed_attempts, candidates.len()) {
+            candidates.rotate_left(failed_attempts % count);
+            // Otherwise the member with the unreadable snapshot could overtake it each time.
+            sources.prefer(candidates[0]);
+        }
         let channel = channels::consensus_subscription(&settings.peers, &settings.own);
         let channel = channel.with(key::ALIAS, QUERY_ALIAS);
         let subscribing = context.handle.add_subscription(&channel.to_string(), stream(context));
@@ -114,7 +125,8 @@ impl SnapshotSearch {
             replies: None,
             assembler: FragmentAssembler::new(),
             candidates,
-            query: None,
+            sources,
+            queries: Vec::new(),
             reasons: Vec::new(),
         }
     }
@@ -129,48 +141,84 @@ impl SnapshotSearch {
             self.replies = self.subscribing.poll()?;
         }
         let Some(replies) = &mut self.replies else { return Ok(None) };
-        let secret = context.archive.secret.bytes();
-        let Some((member, query)) = &mut self.query else {
-            return self.ask_next(context, now).map(|()| None);
-        };
-        let member = *member;
-        let reason = match query.poll(replies, &mut self.assembler, secret, now) {
-            Ok(None) => return Ok(None),
-            Ok(Some(reply)) if !context.peers.identities.may_copy_from(member, reply.identity) => {
-                format!("member {} has another history", member.0)
-            }
-            Ok(Some(reply)) => {
-                let entries: Vec<SnapshotEntry> =
-                    reply.snapshots.iter().map(|snapshot| snapshot.entry).collect();
-                match newest_snapshot(&entries, context.settings.consensus.service_count) {
-                    Some(set) if self.positions.contains(&set.position) => {
-                        return Ok(Some((member, set)));
-                    }
-                    Some(set) if set.position > *self.positions.end() => {
-                        format!("the snapshot of member {} lies beyond this log", member.0)
-                    }
-                    Some(_) => format!("the snapshot of member {} is too old", member.0),
-                    None => format!("member {} has no snapshot with all services", member.0),
+        let (secret, mut answers) = (context.archive.secret.bytes(), Vec::new());
+        replies.poll(FRAGMENT_LIMIT, |fragment| {
+            self.assembler.on_fragment(fragment, |message| {
+                for (member, query) in &mut self.queries {
+                    let answer = query.on_message(message.payload(), secret).transpose();
+                    answers.extend(answer.map(|it| (*member, it)));
                 }
+            });
+        });
+        match self.sources.poll(&self.candidates, now.mono) {
+            Next::Wait => {}
+            Next::Ask(member) => self.ask(member, context)?,
+            Next::Silent(member) => {
+                let endpoint = context.member(member)?.consensus.clone();
+                answers.push((member, Err(BackupError::NoReply(endpoint))));
             }
-            Err(error) => error.to_string(),
-        };
-        self.reasons.push(reason);
-        self.ask_next(context, now).map(|()| None)
+            Next::Exhausted => {
+                let (log_start, reasons) = (*self.positions.start(), self.reasons.join("; "));
+                return Err(JoinError::NoSnapshot { log_start, reasons });
+            }
+        }
+        for (member, query) in &mut self.queries {
+            answers.extend(query.send().err().map(|error| (*member, Err(error))));
+        }
+        for (member, answer) in answers {
+            match answer.map_err(Unfit::Failed).and_then(|it| self.judge(member, &it, context)) {
+                Ok(set) => return Ok(Some((member, set))),
+                Err(reason) => self.reasons.push(reason.to_string()),
+            }
+            self.sources.end_turn(member);
+            self.queries.retain(|it| it.0 != member);
+        }
+        Ok(None)
     }
 
-    fn ask_next(&mut self, context: &JoinContext<'_>, now: Now) -> Result<(), JoinError> {
-        let Some(member) = self.candidates.pop_front() else {
-            let (log_start, reasons) = (*self.positions.start(), self.reasons.join("; "));
-            return Err(JoinError::NoSnapshot { log_start, reasons });
-        };
-        let (endpoint, secret) = (&context.member(member)?.consensus, &context.archive.secret);
-        let (replies, deadline) = ((&self.channel, stream(context)), now.mono + RESPONSE_TIMEOUT);
-        let wanted = (endpoint.as_str(), *self.positions.end());
-        let query = Query::up_to(replies, wanted, secret.bytes(), context.handle, deadline)?;
-        self.query = Some((member, query));
+    fn judge(
+        &self,
+        member: MemberId,
+        reply: &Source,
+        context: &JoinContext<'_>,
+    ) -> Result<SnapshotSet, Unfit> {
+        if !context.peers.identities.may_copy_from(member, reply.identity) {
+            return Err(Unfit::OtherHistory(member.0));
+        }
+        let entries: Vec<SnapshotEntry> = reply.snapshots.iter().map(|it| it.entry).collect();
+        match newest_snapshot(&entries, context.settings.consensus.service_count) {
+            Some(set) if self.positions.contains(&set.position) => Ok(set),
+            Some(set) if set.position > *self.positions.end() => Err(Unfit::Beyond(member.0)),
+            Some(_) => Err(Unfit::TooOld(member.0)),
+            None => Err(Unfit::Incomplete(member.0)),
+        }
+    }
+
+    fn ask(&mut self, member: MemberId, context: &JoinContext<'_>) -> Result<(), JoinError> {
+        if let Some((_, query)) = self.queries.iter_mut().find(|it| it.0 == member) {
+            query.repeat();
+            return Ok(());
+        }
+        let (replies, secret) = ((&self.channel, stream(context)), context.archive.secret.bytes());
+        let wanted = (context.member(member)?.consensus.as_str(), *self.positions.end());
+        self.queries.push((member, Query::up_to(replies, wanted, secret, context.handle)?));
         Ok(())
     }
+}
+
+/// Why a member cannot supply the snapshot.
+#[derive(Debug, thiserror::Error)]
+enum Unfit {
+    #[error(transparent)]
+    Failed(BackupError),
+    #[error("member {0} has another history")]
+    OtherHistory(i32),
+    #[error("the snapshot of member {0} lies beyond this log")]
+    Beyond(i32),
+    #[error("the snapshot of member {0} is too old")]
+    TooOld(i32),
+    #[error("member {0} has no snapshot with all services")]
+    Incomplete(i32),
 }
 
 const fn stream(context: &JoinContext<'_>) -> StreamId {

@@ -70,7 +70,7 @@ pub(crate) enum BackupError {
     SourceHole { member: i32, position: i64 },
     #[error("the member has ended the replay of its log")]
     LogEnded,
-    #[error("the copy of the log makes no progress")]
+    #[error("the copy makes no progress")]
     Stalled,
     #[error("recording {} of a snapshot was not copied completely", .0.0)]
     IncompleteSnapshot(RecordingId),

@@ -1,7 +1,6 @@
 //! Asks a member where its log and its snapshots are.
 
-use client::{ExclusivePublication, FragmentAssembler, Handle, OfferError, Resource, Subscription};
-use runtime::{Nanos, Now};
+use client::{ExclusivePublication, Handle, OfferError, Resource};
 use wire::cluster::backup::{BackupQuery, BackupReply};
 use wire::cluster::egress::EventCode;
 use wire::cluster::ingress::ChallengeResponse;
@@ -15,9 +14,6 @@ use crate::files::identity;
 use crate::options::channels::destination;
 use crate::transport::peers::request::{COPIES_TABLES, with_format};
 
-/// Maximum number of fragments that one pass reads.
-const FRAGMENT_LIMIT: usize = 10;
-
 /// A query to one member that has not replied yet.
 pub(crate) struct Query {
     /// Consensus endpoint of the member.
@@ -29,7 +25,6 @@ pub(crate) struct Query {
     message: Option<Vec<u8>>,
     /// Id of the query and of the responses to challenges, which the replies repeat.
     correlation_id: i64,
-    deadline: Nanos,
 }
 
 /// A decoded reply to this query.
@@ -47,9 +42,8 @@ impl Query {
         endpoint: &str,
         credentials: &[u8],
         handle: &Handle,
-        deadline: Nanos,
     ) -> Result<Self, BackupError> {
-        Self::up_to(replies, (endpoint, Position(i64::MAX)), credentials, handle, deadline)
+        Self::up_to(replies, (endpoint, Position(i64::MAX)), credentials, handle)
     }
 
     /// Like [`Self::with_reply_channel`], but asks for the newest snapshot up to a position.
@@ -58,7 +52,6 @@ impl Query {
         (endpoint, position_max): (&str, Position),
         credentials: &[u8],
         handle: &Handle,
-        deadline: Nanos,
     ) -> Result<Self, BackupError> {
         let channel = destination(replies, endpoint).to_string();
         let response_channel = with_format(replies.clone().with(COPIES_TABLES, true)).to_string();
@@ -80,35 +73,7 @@ impl Query {
             message: Some(query.clone()),
             query,
             correlation_id,
-            deadline,
         })
-    }
-
-    /// Returns the reply once it has arrived. Answers a challenge with `credentials`.
-    pub(crate) fn poll(
-        &mut self,
-        replies: &mut Subscription,
-        assembler: &mut FragmentAssembler,
-        credentials: &[u8],
-        now: Now,
-    ) -> Result<Option<Source>, BackupError> {
-        let mut received = Ok(None);
-        replies.poll(FRAGMENT_LIMIT, |fragment| {
-            assembler.on_fragment(fragment, |message| {
-                match self.on_message(message.payload(), credentials) {
-                    Ok(None) => {}
-                    result => received = result,
-                }
-            });
-        });
-        if let Some(source) = received? {
-            return Ok(Some(source));
-        }
-        if now.mono >= self.deadline {
-            return Err(BackupError::NoReply(self.endpoint.clone()));
-        }
-        self.send()?;
-        Ok(None)
     }
 
     /// Returns the reply if `message` is one. Answers a challenge with `credentials`.

@@ -1,39 +1,23 @@
-//! [`Fetch`]: asks one member after another for the files that a shelf lacks, one file at a time.
-//!
-//! The member whose turn it is may be down, and the cluster may be waiting for this one. So if it
-//! has given nothing so far and is late, those after it are asked too. The first to send goes on.
+//! [`Fetch`]: gets the files that a shelf lacks from other members, one file at a time.
 
 use std::collections::BTreeMap;
 
 use wire::cluster::files::{FilePiece, PieceStatus, TableFile};
 
-use crate::snapshot_files::Wanted;
+use crate::snapshot_files::download::{Answer, Download};
+use crate::sources::{Next, Pace};
 use crate::{Nanos, Now};
 
-const REPEAT_INTERVAL: Nanos = Nanos::from_millis(250);
-/// The next member is asked after this time without a piece.
-const SILENCE_MAX: Nanos = Nanos::from_secs(2);
-/// The pause after the first round without success. It grows with each further one.
-const FIRST_PAUSE: Nanos = Nanos::from_millis(500);
-const PAUSE_MAX: Nanos = Nanos::from_secs(5);
-
 pub(super) struct Fetch {
-    /// The one to ask is first. `None` until they are known.
-    sources: Option<Vec<i32>>,
-    /// Whether the first has sent bytes since it came first.
-    is_first_proven: bool,
+    pub(super) download: Download,
     lacking: Vec<TableFile>,
     /// The number of rounds without success, and when the next may begin.
-    failures: BTreeMap<TableFile, (i64, Nanos)>,
+    failures: BTreeMap<TableFile, (u32, Nanos)>,
     round: Option<Round>,
-    /// That of the request to the first source. The next ones belong to the sources after it.
-    correlation_id: i64,
-    pub(super) request: Option<Wanted>,
 }
 
 struct Round {
     file: TableFile,
-    asked_count: usize,
     /// What the sources have sent so far.
     copies: Vec<Vec<u8>>,
     step: Step,
@@ -41,24 +25,15 @@ struct Round {
 
 enum Step {
     Ask,
-    Receive { bytes: Vec<u8>, request_count: usize, repeat_at: Nanos, deadline: Nanos },
     Received,
     Storing,
 }
 
 impl Fetch {
-    pub(super) fn new(now: Now) -> Self {
-        let (sources, lacking, failures, round, request) = Default::default();
+    pub(super) const fn new(now: Now) -> Self {
         // A source may still answer an earlier process. The ids of the feed are positive.
-        let correlation_id = now.mono.0 | i64::MIN;
-        Self { sources, is_first_proven: false, lacking, failures, round, correlation_id, request }
-    }
-
-    pub(super) fn set_sources(&mut self, ids: &[i32]) {
-        let is_same = |it: &Vec<i32>| it.len() == ids.len() && ids.iter().all(|id| it.contains(id));
-        if !self.sources.as_ref().is_some_and(is_same) {
-            (self.sources, self.is_first_proven) = (Some(ids.to_vec()), false);
-        }
+        let download = Download::new(Pace::DEFAULT, now.mono.0 | i64::MIN);
+        Self { download, lacking: Vec::new(), failures: BTreeMap::new(), round: None }
     }
 
     pub(super) fn want(&mut self, lacking: Vec<TableFile>) {
@@ -81,74 +56,32 @@ impl Fetch {
 
     /// Returns whether a round has ended without success.
     pub(super) fn poll(&mut self, now: Nanos) -> bool {
-        let Some(sources) = &mut self.sources else { return false };
         let is_due = |file: &&TableFile| self.failures.get(file).is_none_or(|it| now >= it.1);
         if self.round.is_none()
+            && self.download.ids.is_some()
             && let Some(&file) = self.lacking.iter().find(is_due)
         {
-            self.round = Some(Round { file, asked_count: 0, copies: Vec::new(), step: Step::Ask });
+            self.download.begin_round();
+            self.round = Some(Round { file, copies: Vec::new(), step: Step::Ask });
         }
-        let Some(round) = &mut self.round else { return false };
-        match &mut round.step {
-            Step::Ask if round.asked_count >= sources.len() => {
-                let (rounds, due) = self.failures.entry(round.file).or_default();
-                *rounds += 1;
-                *due = now + Nanos(FIRST_PAUSE.0 * *rounds).min(PAUSE_MAX);
-                self.round = None;
-                return true;
-            }
-            Step::Ask => {
-                sources.rotate_left(round.asked_count.min(1));
-                self.is_first_proven &= round.asked_count == 0;
-                round.asked_count += 1;
-                self.correlation_id += sources.len() as i64;
-                let (bytes, deadline) = (Vec::new(), now + SILENCE_MAX);
-                round.step = Step::Receive { bytes, request_count: 0, repeat_at: now, deadline };
-            }
-            Step::Receive { deadline, .. } if now >= *deadline => round.step = Step::Ask,
-            Step::Receive { bytes, request_count, repeat_at, .. }
-                if bytes.is_empty() && now >= *repeat_at =>
-            {
-                let unasked_count = sources.len().saturating_sub(round.asked_count);
-                let is_for_other = !self.is_first_proven && *request_count % 2 == 1;
-                let other = (*request_count / 2).checked_rem(unasked_count);
-                let index = other.filter(|_| is_for_other).map_or(0, |it| 1 + it);
-                (*request_count, *repeat_at) = (*request_count + 1, now + REPEAT_INTERVAL);
-                let (correlation_id, name) =
-                    (self.correlation_id + index as i64, round.file.name());
-                self.request =
-                    sources.get(index).map(|&source_id| Wanted { correlation_id, source_id, name });
-            }
-            Step::Receive { .. } | Step::Received | Step::Storing => {}
+        let Some(Round { file, step: Step::Ask, .. }) = self.round else { return false };
+        if self.download.poll(|| file.name(), now) != Next::Exhausted {
+            return false;
         }
-        false
+        let (rounds, due) = self.failures.entry(file).or_default();
+        *rounds = rounds.saturating_add(1);
+        (*due, self.round) = (now + Pace::DEFAULT.pause(*rounds), None);
+        true
     }
 
     pub(super) fn on_piece(&mut self, piece: &FilePiece<'_>, now: Nanos) {
-        let Some(Round { file, copies, step, .. }) = &mut self.round else { return };
-        let Step::Receive { bytes, deadline, .. } = step else { return };
-        let Some(sources) = &mut self.sources else { return };
+        let Some(Round { file, copies, step: step @ Step::Ask }) = &mut self.round else { return };
         let has_bytes = matches!(piece.status, PieceStatus::Stored | PieceStatus::Unreadable);
-        // Another source takes over only with a file's beginning. Its refusal counts in its turn.
-        let end = if has_bytes && bytes.is_empty() { sources.len() } else { 1 };
-        let index = usize::try_from(piece.correlation_id.wrapping_sub(self.correlation_id)).ok();
-        let is_next = piece.offset == bytes.len() as i64;
-        let Some(index) = index.filter(|&it| is_next && it < end.min(sources.len())) else {
-            return;
-        };
-        if !has_bytes {
-            *step = Step::Ask;
-            return;
-        }
-        sources.swap(0, index);
-        (self.correlation_id, self.is_first_proven) = (piece.correlation_id, true);
-        let length = file.length as usize;
-        bytes.reserve_exact(length - bytes.len());
-        bytes.extend_from_slice(piece.bytes);
-        *deadline = now + SILENCE_MAX;
-        if bytes.len() as i64 >= piece.length.min(length as i64) {
-            bytes.resize(length, 0);
-            copies.push(std::mem::take(bytes));
+        let length = usize::try_from(piece.length).unwrap_or(0).min(file.length as usize);
+        let answer = self.download.on_piece(piece, has_bytes.then_some(length), now);
+        if let Some(Answer::Bytes(mut bytes)) = answer {
+            bytes.resize(file.length as usize, 0);
+            copies.push(bytes);
             *step = Step::Received;
         }
     }
@@ -178,13 +111,14 @@ mod tests {
     use wire::time::EpochNanos;
 
     use super::*;
+    use crate::snapshot_files::Wanted;
 
     const FILES: [TableFile; 2] =
         [TableFile { checksum: 1, length: 2 }, TableFile { checksum: 2, length: 2 }];
 
     fn fetch_from(sources: &[i32]) -> Fetch {
         let mut fetch = Fetch::new(Now { mono: Nanos(0), epoch: EpochNanos(0) });
-        fetch.set_sources(sources);
+        fetch.download.set_ids(sources.iter().copied());
         fetch.want(FILES.to_vec());
         fetch
     }
@@ -192,7 +126,7 @@ mod tests {
     fn requests(fetch: &mut Fetch, millis: std::ops::Range<i64>) -> Vec<Wanted> {
         let poll = |at| {
             fetch.poll(Nanos::from_millis(at));
-            fetch.request.take()
+            fetch.download.request.take()
         };
         millis.filter_map(poll).collect()
     }
@@ -240,11 +174,9 @@ mod tests {
         answer(&mut fetch, &asked[3], PieceStatus::Stored, 0, b"xy");
         let (_, copies) = fetch.take_copies().unwrap();
         fetch.on_unfit(copies);
-        for source in [2, 1] {
-            let asked = requests(&mut fetch, 1_000..1_010);
-            assert_eq!(ids(&asked), [source]);
-            answer(&mut fetch, &asked[0], PieceStatus::Missing, 0, b"");
-        }
+        let asked = requests(&mut fetch, 1_000..1_010);
+        assert_eq!(ids(&asked), [1]);
+        answer(&mut fetch, &asked[0], PieceStatus::Missing, 0, b"");
         assert!(fetch.poll(Nanos::from_secs(1)), "the round has failed");
     }
 }

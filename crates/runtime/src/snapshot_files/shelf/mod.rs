@@ -118,7 +118,7 @@ impl Shelf {
 
     /// The ids of the members to copy from.
     pub fn set_sources(&mut self, ids: &[i32]) {
-        self.fetch.set_sources(ids);
+        self.fetch.download.set_ids(ids.iter().copied());
     }
 
     /// Whether the file is durable, and not known to be damaged.
@@ -182,7 +182,7 @@ impl Shelf {
 
     /// The request that is to be sent now.
     pub const fn take_request(&mut self) -> Option<Wanted> {
-        self.fetch.request.take()
+        self.fetch.download.request.take()
     }
 
     /// Takes a part of the answer.
