@@ -153,7 +153,6 @@ impl ArchiveClient {
         (self.expect_answer(id, "replay with token"), bytes)
     }
 
-
     fn replay_message(
         &self,
         id: CorrelationId,

@@ -21,7 +21,6 @@ mod restarting_module;
 pub mod settings;
 pub mod standby;
 
-
 pub use config::Config;
 pub use echo::EchoService;
 pub use node::{Apart, LaunchError, Node, NodeAgents, launch};

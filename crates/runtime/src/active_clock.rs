@@ -76,7 +76,6 @@ pub struct ActiveClockAgent<A> {
     latest: Nanos,
 }
 
-
 impl<A: Agent> ActiveClockAgent<A> {
     /// Wraps `agent`. All agents of the process must share `clock`.
     pub const fn new(agent: A, clock: Arc<ActiveClock>) -> Self {

@@ -308,7 +308,6 @@ pub fn lock_with_retries(files: &dyn Files, path: &Path) -> io::Result<Option<Bo
     files.lock(path)
 }
 
-
 /// Reads until `target` is full.
 ///
 /// # Errors

@@ -72,7 +72,6 @@ impl IdleStrategy {
     /// idles: see [`ControlledIdle`]. Outside a driver, the thread sleeps for 1 us.
     pub const CONTROLLABLE: Self = Self::Wait { yields: 0, span_max: CONTROLLED_PARK };
 
-
     /// Turns `Yield` into `GiveWay`, and returns other strategies unchanged. Use this for threads
     /// whose results other threads wait for, such as those of a driver. Do not use it for a thread
     /// that continues its own work in the next pass.
@@ -80,7 +79,6 @@ impl IdleStrategy {
     pub fn yielding_after_work(self) -> Self {
         if self == Self::Yield { Self::GiveWay } else { self }
     }
-
 
     /// Sleep for `span` after each pass without work.
     #[must_use]
@@ -267,7 +265,6 @@ impl Idle {
     pub fn paused(&mut self, after: Nanos) {
         self.work_span = after.max(WORK_SPAN_MAX);
     }
-
 
     /// Returns what the thread does after a pass, from the amount of work done and the time until
     /// the next deadline.

@@ -40,7 +40,6 @@ pub mod tables;
 pub mod utc;
 pub mod wal;
 
-
 pub use agent::{Agent, Halt, Work};
 pub use ports::Ports;
 pub use wire::time::{EpochNanos, Nanos, Now};

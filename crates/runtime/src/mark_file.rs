@@ -155,4 +155,3 @@ pub fn check_writable(files: &dyn Files, path: &Path) -> io::Result<()> {
     read_exact_at(&*file, &mut bytes, 0)?;
     write_all_at(&*file, &bytes, 0)
 }
-

@@ -123,7 +123,6 @@ pub fn is_message_unknown(members: [i32; 2], template_id: u16) -> bool {
     }
 }
 
-
 #[cfg(feature = "points")]
 pub use armed::{arm, disarm, inject_bug, set_tap, set_unknown_messages};
 

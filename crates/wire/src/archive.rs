@@ -22,7 +22,6 @@ pub mod request;
 pub mod response;
 pub mod segment;
 
-
 use crate::bytes::SemanticVersion;
 use crate::open_enum::open_enum;
 

@@ -147,7 +147,6 @@ impl Catalog {
         Self::open_or_create(files, directory, capacity, checksum, true)
     }
 
-
     fn open_or_create(
         files: &Arc<dyn Files>,
         directory: &Path,

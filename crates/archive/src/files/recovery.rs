@@ -109,7 +109,6 @@ pub struct Corruption {
     pub end: i64,
 }
 
-
 impl RecoveryError {
     /// The lost part; `None` if only an I/O error prevented the recovery.
     #[must_use]
@@ -124,7 +123,6 @@ impl RecoveryError {
             Self::Io { .. } => None,
         }
     }
-
 }
 
 /// Why the valid frames of a segment end.

@@ -94,8 +94,7 @@ impl Attempts {
     /// `interval`.
     pub(super) fn on_success(&mut self, is_from_leader: bool, interval: Nanos) -> Nanos {
         let follower_count = if is_from_leader { 0 } else { self.follower_count.saturating_add(1) };
-        *self =
-            Self { has_succeeded: true, current: self.current, follower_count, ..Self::new() };
+        *self = Self { has_succeeded: true, current: self.current, follower_count, ..Self::new() };
         match follower_count {
             0 => interval,
             count => FOLLOWER_PACE.pause(count).min(interval),

@@ -204,7 +204,6 @@ impl Directory {
         self.loss_file.store(loss)
     }
 
-
     /// Marks a snapshot as invalid; returns whether it was valid. The change is on disk when this
     /// returns. Blocks on file access.
     ///

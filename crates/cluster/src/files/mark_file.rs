@@ -148,7 +148,6 @@ pub struct HeaderContext<'a> {
     pub process_id: i64,
 }
 
-
 /// Creates the header of the mark file for a module with this configuration.
 #[must_use]
 pub fn header<'a>(config: &'a Config, context: HeaderContext<'a>, now: Now) -> MarkFileHeader<'a> {

@@ -44,7 +44,6 @@ pub struct MembershipRecord {
     pub known: KnownMemberships,
 }
 
-
 /// The file, which may be missing.
 pub struct MembershipFile {
     pub(crate) slots: SlotFile,

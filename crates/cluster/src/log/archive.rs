@@ -77,7 +77,6 @@ pub enum RequestToCore {
     },
 }
 
-
 /// The operation that runs on the recording of the log.
 enum Task {
     None,
@@ -357,7 +356,6 @@ impl LogArchive {
     pub fn next_request_to_core(&mut self) -> Option<RequestToCore> {
         self.requests_to_core.pop_front()
     }
-
 
     /// Begins the catch-up of a follower: this member's archive replays the log to the follower's
     /// `endpoint`.

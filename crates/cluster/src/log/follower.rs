@@ -80,7 +80,6 @@ pub struct TimedCore<'a> {
     pub now: Now,
 }
 
-
 impl LogConsumer for TimedCore<'_> {
     fn limit(&self) -> Position {
         self.core.status().log_limit()

@@ -32,7 +32,6 @@ impl AppendError {
     pub const fn affects_only_this_message(&self) -> bool {
         matches!(self, Self::Encode(_) | Self::Offer(OfferError::MessageTooLong { .. }))
     }
-
 }
 
 /// The publication of the log while this member leads.

@@ -147,7 +147,6 @@ pub struct PendingGauges {
     created: Vec<Counter>,
 }
 
-
 /// The module's counters.
 pub struct Gauges {
     counters: Vec<Counter>,

@@ -66,7 +66,6 @@ pub enum IngressOutcome {
     Wait,
 }
 
-
 enum State {
     Requested(Pending<Subscription>),
     Open(Subscription),

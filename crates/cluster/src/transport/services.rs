@@ -71,7 +71,6 @@ pub struct PendingServices {
     created: (Option<Publication>, Option<Subscription>),
 }
 
-
 impl PendingServices {
     /// Requests both streams from the driver.
     #[must_use]

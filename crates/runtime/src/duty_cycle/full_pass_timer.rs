@@ -146,8 +146,6 @@ impl FullPassTimer {
     }
 }
 
-
-
 #[cfg(test)]
 mod tests {
     use super::*;

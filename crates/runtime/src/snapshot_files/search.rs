@@ -93,7 +93,9 @@ impl Search {
             },
             &mut Step::Mending(span, ref task) => match task.poll() {
                 Ok(None) => {}
-                Ok(Some(content)) => (self.found, self.step) = (Some((span, content)), Step::Asking),
+                Ok(Some(content)) => {
+                    (self.found, self.step) = (Some((span, content)), Step::Asking)
+                }
                 Err(_) => (self.is_open, self.step) = (true, Step::Asking),
             },
             Step::Asking => {}

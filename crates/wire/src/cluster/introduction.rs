@@ -114,7 +114,6 @@ impl<'a> Introduction<'a> {
         let rest = message.get(HEADER_LENGTH + usize::from(block_length)..);
         rest.map_or(Ok(None), Self::decode)
     }
-
 }
 
 #[cfg(test)]

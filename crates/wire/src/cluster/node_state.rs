@@ -66,7 +66,6 @@ pub struct StoredVote {
     pub candidate: CandidateTerm,
 }
 
-
 /// Encodes the beginning of a new file, and returns its length. The rest of the file must be zero.
 pub fn encode(candidate: &CandidateTerm, buffer: &mut [u8]) -> Result<usize, EncodeError> {
     let mut writer = Writer::new(buffer);

@@ -131,7 +131,6 @@ pub const fn reserved_value_of(position: Position) -> i64 {
     position.0.saturating_add(1)
 }
 
-
 /// Decodes the log position of a service from a reserved value; `None` if a service of Aeron wrote
 /// it.
 #[must_use]

@@ -64,7 +64,6 @@ impl LogFault {
         matches!(self, Self::Request(RequestError::Timeout { was_sent: true, .. }))
     }
 
-
     /// Whether the archive or the driver is gone, the recording of the log failed, or the archive
     /// has too little disk space. The member then ends, because no election can repair that.
     #[must_use]
