@@ -22,7 +22,6 @@ mod credentials;
 mod deletion;
 mod error;
 mod inbox;
-#[doc(hidden)]
 pub mod local;
 mod outbox;
 mod parameters;
@@ -50,7 +49,6 @@ pub use persistent_subscription::{
 };
 pub use recording_events::{RecordingEvent, RecordingEvents};
 pub use recording_position::RecordingPosition;
-#[doc(hidden)]
 pub use repair::{Holes, PIECE_LENGTH_MAX, PieceOrigin, PieceOutcome};
 pub use replay_merge::{MergeError, MergeParameters, ReplayMerge};
 pub use response_replay::{ResponseReplay, ResponseReplayError};

@@ -24,10 +24,8 @@ use crate::frames::header_checksums::{self, ChecksumReader, ChecksumWriter};
 use crate::recorder::writer::Store;
 use crate::replayer::reader::{Part, Reader};
 
-#[doc(hidden)]
 pub use archive_client::{PIECE_LENGTH_MAX, PieceOrigin, PieceOutcome};
 pub use repair::holes;
-#[doc(hidden)]
 pub use repair::{Repair, end_with_holes, read_piece};
 
 /// Number of bytes to read at once. For a recording with a larger MTU, one MTU is read at once.

@@ -53,7 +53,6 @@ pub use memory::counters::{CounterReader, CountersReader};
 pub use memory::log::append::Claim;
 pub use pending::Pending;
 pub use publication::Publication;
-#[doc(hidden)]
 pub use resource::{OptionalCounter, Resource};
 pub use subscription::{ImageEvent, Subscription};
 pub use wire::control::{ClientId, CorrelationId, ErrorCode};

@@ -158,7 +158,6 @@ pub fn launch(config: Config, ports: &Ports, now: Now) -> Result<DriverAgents, L
 }
 
 /// Reads the keys and secrets as [`launch()`] does. Returns the key that the driver would use.
-#[doc(hidden)]
 pub fn check_keys(
     config: &EncryptionConfig,
     ports: &Ports,

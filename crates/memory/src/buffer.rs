@@ -154,7 +154,7 @@ impl AtomicBuffer {
     /// Loads an `i32` without ordering.
     #[inline]
     #[must_use]
-    pub fn load_i32(&self, offset: usize) -> i32 {
+    pub(crate) fn load_i32(&self, offset: usize) -> i32 {
         self.i32_at(offset).load(Ordering::Relaxed)
     }
 
@@ -186,7 +186,7 @@ impl AtomicBuffer {
 
     /// Stores `new` if the `i32` is `current`; returns whether it was.
     #[inline]
-    pub fn compare_exchange_i32(&self, offset: usize, current: i32, new: i32) -> bool {
+    pub(crate) fn compare_exchange_i32(&self, offset: usize, current: i32, new: i32) -> bool {
         self.i32_at(offset)
             .compare_exchange(current, new, Ordering::AcqRel, Ordering::Acquire)
             .is_ok()
@@ -227,7 +227,7 @@ impl AtomicBuffer {
 
     /// Stores `new` if the `i64` is `current`; returns whether it was.
     #[inline]
-    pub fn compare_exchange_i64(&self, offset: usize, current: i64, new: i64) -> bool {
+    pub(crate) fn compare_exchange_i64(&self, offset: usize, current: i64, new: i64) -> bool {
         self.i64_at(offset)
             .compare_exchange(current, new, Ordering::AcqRel, Ordering::Acquire)
             .is_ok()
@@ -243,13 +243,13 @@ impl AtomicBuffer {
 
     /// Stores a byte without ordering.
     #[inline]
-    pub fn store_u8(&self, offset: usize, value: u8) {
+    pub(crate) fn store_u8(&self, offset: usize, value: u8) {
         self.u8_at(offset).store(value, Ordering::Relaxed);
     }
 
     /// Stores a byte after everything that this thread did before.
     #[inline]
-    pub fn store_u8_release(&self, offset: usize, value: u8) {
+    pub(crate) fn store_u8_release(&self, offset: usize, value: u8) {
         self.u8_at(offset).store(value, Ordering::Release);
     }
 
@@ -275,7 +275,7 @@ impl AtomicBuffer {
     /// Stores the four words of a frame header, for a frame whose other bytes are in place. The
     /// first word is stored last, with release ordering.
     #[inline]
-    pub fn store_header_last(&self, offset: usize, words: [i64; 4]) {
+    pub(crate) fn store_header_last(&self, offset: usize, words: [i64; 4]) {
         let address = self.range(offset, 32);
         if offset & 7 != 0 {
             misaligned(offset, 8);
@@ -293,7 +293,7 @@ impl AtomicBuffer {
     /// payload. The last store, with release ordering, replaces the first half of the first word by
     /// `length`, which makes the frame visible to readers.
     #[inline(always)]
-    pub fn store_frame(&self, offset: usize, words: [i64; 4], payload: &[u8], length: i32) {
+    pub(crate) fn store_frame(&self, offset: usize, words: [i64; 4], payload: &[u8], length: i32) {
         let address = self.range(offset, HEADER_LENGTH + payload.len());
         if offset & 7 != 0 {
             misaligned(offset, 8);
@@ -319,7 +319,7 @@ impl AtomicBuffer {
     /// Writes a whole frame without ordering. Only for a frame that readers cannot reach yet,
     /// because an earlier frame is not published.
     #[inline(always)]
-    pub fn store_unreachable_frame(&self, offset: usize, words: [i64; 4], payload: &[u8]) {
+    pub(crate) fn store_unreachable_frame(&self, offset: usize, words: [i64; 4], payload: &[u8]) {
         let address = self.range(offset, HEADER_LENGTH + payload.len());
         if offset & 7 != 0 {
             misaligned(offset, 8);
@@ -353,7 +353,7 @@ impl AtomicBuffer {
     /// then the other.
     #[inline]
     #[must_use]
-    pub fn load_halves_acquire(&self, offset: usize) -> (i32, i32) {
+    pub(crate) fn load_halves_acquire(&self, offset: usize) -> (i32, i32) {
         let address = self.word::<8>(offset);
         // SAFETY: conditions 1 to 3: 8 aligned bytes are two atomics.
         let cells = unsafe { &*address.as_ptr().cast::<[AtomicI32; 2]>() };
@@ -383,7 +383,7 @@ impl AtomicBuffer {
     }
 
     /// Copies `length` bytes of another buffer to `offset`, without ordering. The two may overlap.
-    pub fn copy_from(&self, offset: usize, source: &Self, source_offset: usize, length: usize) {
+    pub(crate) fn copy_from(&self, offset: usize, source: &Self, source_offset: usize, length: usize) {
         let target = self.range(offset, length);
         let source = source.range(source_offset, length);
         // SAFETY: condition 1 for both ranges; condition 5 for races; `copy` allows overlap.
@@ -400,7 +400,7 @@ impl AtomicBuffer {
 
     /// Loads an `i64` that need not be aligned, without ordering or atomicity.
     #[must_use]
-    pub fn load_i64_unaligned(&self, offset: usize) -> i64 {
+    pub(crate) fn load_i64_unaligned(&self, offset: usize) -> i64 {
         let mut bytes = [0; 8];
         self.copy_out(offset, &mut bytes);
         i64::from_le_bytes(bytes)

@@ -22,7 +22,7 @@ pub use reader::{CounterRecord, CountersReader};
 /// Milliseconds between freeing a counter and reusing its id.
 ///
 /// The default of `aeron.counters.free.to.reuse.timeout`, as in Aeron.
-pub const REUSE_DELAY_MS_DEFAULT: i64 = 1000;
+pub(crate) const REUSE_DELAY_MS_DEFAULT: i64 = 1000;
 
 /// Why a counter cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

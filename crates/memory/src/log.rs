@@ -13,7 +13,6 @@ mod append_batch;
 pub mod append_exclusive;
 pub mod block;
 pub mod clean;
-#[doc(hidden)]
 pub mod elastic;
 mod frame;
 pub mod gap;

@@ -20,7 +20,7 @@ const TAKE_OVER_MS: i64 = 60_000;
 /// Timestamp after an orderly shutdown or a failed start.
 pub const TERMINATED_MS: i64 = -1;
 /// Version after a failed start.
-pub const VERSION_FAILED: i32 = -1;
+pub(crate) const VERSION_FAILED: i32 = -1;
 
 /// Why a mark file cannot be taken over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -129,25 +129,25 @@ impl MarkFile {
     }
 
     /// Writes a heartbeat.
-    pub fn set_timestamp_ms(&self, now_ms: i64) {
+    pub(crate) fn set_timestamp_ms(&self, now_ms: i64) {
         self.buffer.store_i64_release(self.timestamp_offset, now_ms);
     }
 
     /// Marks the file as ready for readers. Call this when everything else in it is written.
-    pub fn signal_ready(&self, version: i32, now_ms: i64) {
+    pub(crate) fn signal_ready(&self, version: i32, now_ms: i64) {
         self.set_timestamp_ms(now_ms);
         // Release, last: pairs with the acquire load in `version`.
         self.buffer.store_i32_release(self.version_offset, version);
     }
 
     /// Marks the start as failed.
-    pub fn signal_failed(&self) {
+    pub(crate) fn signal_failed(&self) {
         self.set_timestamp_ms(TERMINATED_MS);
         self.buffer.store_i32_release(self.version_offset, VERSION_FAILED);
     }
 
     /// Marks the file as free after an orderly shutdown.
-    pub fn signal_terminated(&self) {
+    pub(crate) fn signal_terminated(&self) {
         self.set_timestamp_ms(TERMINATED_MS);
     }
 

@@ -59,7 +59,7 @@ impl PassClock {
 
 /// CPU time in nanoseconds that all threads of this process have used.
 #[must_use]
-pub fn process_cpu() -> Nanos {
+pub(crate) fn process_cpu() -> Nanos {
     Nanos(read(libc::CLOCK_PROCESS_CPUTIME_ID))
 }
 

@@ -13,7 +13,6 @@
 // ports themselves need them.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
-#[doc(hidden)]
 pub mod abort;
 pub mod affinity;
 pub mod background;
@@ -27,7 +26,6 @@ pub mod files;
 mod folios;
 mod heap;
 pub mod interfaces;
-#[doc(hidden)]
 pub mod memory_use;
 mod mmap;
 mod next_sync;

@@ -24,13 +24,11 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
 
 /// Lets this process open as many files as the system allows it. Shells and systemd start programs
 /// with a limit of 1024, and a leader has a socket for each client. A failure changes nothing.
-#[doc(hidden)]
 pub fn raise_open_file_limit() {
     open_files_max();
 }
 
 /// Raises that limit, and returns it.
-#[doc(hidden)]
 pub fn open_files_max() -> usize {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is valid for a write.

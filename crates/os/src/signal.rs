@@ -30,14 +30,12 @@ static FIRST_SIGNAL: AtomicI32 = AtomicI32::new(0);
 static IS_UNFINISHED: AtomicBool = AtomicBool::new(false);
 
 /// Notes that the program ends before it has done what it was asked to.
-#[doc(hidden)]
 pub fn note_unfinished() {
     IS_UNFINISHED.store(true, Ordering::Relaxed);
 }
 
 /// Ends the process by the signal that has left its work unfinished, if there is one. A script then
 /// sees no success, and a supervisor that has sent the signal sees no failure.
-#[doc(hidden)]
 pub fn end_if_interrupted() {
     let signal = FIRST_SIGNAL.load(Ordering::Relaxed);
     if signal != 0 && IS_UNFINISHED.load(Ordering::Relaxed) {
@@ -48,7 +46,6 @@ pub fn end_if_interrupted() {
 
 /// Calls `action` while this thread takes no signals but those of its own faults and of profilers.
 /// Threads that `action` starts keep that setting.
-#[doc(hidden)]
 pub fn with_signals_blocked<T>(action: impl FnOnce() -> T) -> T {
     let (mut blocked, mut before) = (MaybeUninit::zeroed(), MaybeUninit::zeroed());
     // SAFETY: the pointer is that of a signal set, which the call fills.

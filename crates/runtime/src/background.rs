@@ -138,13 +138,11 @@ pub trait Background: Send {
 
     /// Runs a task that may block, and that delivers its result itself. By default, as in a
     /// simulation, it runs at once. If no thread can be started, it is dropped.
-    #[doc(hidden)]
     fn run(&mut self, task: Box<dyn FnOnce() + Send>) {
         task();
     }
 
     /// Like [`Background::run`], for a task that syncs. A simulation delays it as it does a sync.
-    #[doc(hidden)]
     fn run_with_syncs(&mut self, task: Box<dyn FnOnce() + Send>) {
         self.run(task);
     }
@@ -162,13 +160,11 @@ pub trait Workers: Send + Sync {
 
     /// A clock that also advances within a pass, to time calls of a user's code. By default it
     /// stands still.
-    #[doc(hidden)]
     fn stopwatch(&self) -> crate::Nanos {
         crate::Nanos(0)
     }
 
     /// A number that nobody can predict, unlike those of a seed. By default there is none.
-    #[doc(hidden)]
     fn entropy(&self) -> Option<u64> {
         None
     }

@@ -315,7 +315,7 @@ impl<T: Setting> Setting for Option<T> {
 ///
 /// # Errors
 /// Any error of the target.
-pub fn write_table(rows: &[OptionRow], target: &mut dyn std::fmt::Write) -> std::fmt::Result {
+pub(crate) fn write_table(rows: &[OptionRow], target: &mut dyn std::fmt::Write) -> std::fmt::Result {
     writeln!(target, "| property | default | meaning |\n|---|---|---|")?;
     rows.iter().try_for_each(|row| {
         writeln!(target, "| `{}` | {} | {} |", row.property, row.default, row.documentation)

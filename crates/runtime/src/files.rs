@@ -43,13 +43,11 @@ pub trait Files: Send + Sync {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
     /// Opens an existing file, which may be read-only. Writes to the result may fail.
-    #[doc(hidden)]
     fn open_for_reading(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.open(path)
     }
 
     /// The first `length_max` bytes of a file, which may be read-only.
-    #[doc(hidden)]
     fn read_start(&self, path: &Path, length_max: u64) -> io::Result<Vec<u8>> {
         read_start(&*self.open(path)?, length_max)
     }
@@ -190,7 +188,6 @@ pub trait Files: Send + Sync {
     }
 
     /// The storage library for tables on these files. Without one, their rows stay in memory.
-    #[doc(hidden)]
     fn table_engine(&self, folders: Folders, cache_bytes: u64) -> Option<Arc<dyn Engine>> {
         let _ = (folders, cache_bytes);
         None
@@ -512,7 +509,6 @@ impl Mapping {
 }
 
 /// The first `length_max` bytes of a file.
-#[doc(hidden)]
 pub fn read_start(file: &dyn File, length_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(file.length()?.min(length_max)).unwrap_or(0)];
     read_exact_at(file, &mut bytes, 0).map(|()| bytes)

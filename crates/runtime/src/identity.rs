@@ -132,7 +132,6 @@ impl fmt::Display for Identity {
 }
 
 /// The source identity of an image.
-#[doc(hidden)]
 #[must_use]
 pub fn source_identity(address: impl fmt::Display, sender: Option<&Identity>) -> String {
     sender.map_or_else(|| address.to_string(), |it| format!("{address}{SOURCE_SEPARATOR}{it}"))
@@ -141,7 +140,6 @@ pub fn source_identity(address: impl fmt::Display, sender: Option<&Identity>) ->
 /// Restricts a channel that a requester has named to that requester. Otherwise it could have a
 /// member write into the log, or into the streams of others. Returns false if a requester of this
 /// role must not name such a channel.
-#[doc(hidden)]
 #[must_use]
 pub fn confine(channel: &mut ChannelUri, requester: Option<&Identity>) -> bool {
     channel.remove(key::PEER);
@@ -151,7 +149,6 @@ pub fn confine(channel: &mut ChannelUri, requester: Option<&Identity>) -> bool {
 }
 
 /// Whether [`confine`] has restricted this channel to `requester`.
-#[doc(hidden)]
 #[must_use]
 pub fn is_confined_to(channel: &str, requester: Option<&Identity>) -> bool {
     let parameters = channel.split_once('?').map_or("", |(_, parameters)| parameters);

@@ -235,7 +235,6 @@ impl Idle {
     }
 
     /// Makes [`IdleStrategy::Wait`] sleep after the next pass without work.
-    #[doc(hidden)]
     pub const fn skip_yields(&mut self) {
         self.yields_left = 0;
     }

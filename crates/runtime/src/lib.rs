@@ -12,11 +12,9 @@ pub mod active_clock;
 pub mod agent;
 pub mod background;
 pub mod config;
-#[doc(hidden)]
 pub mod crowding;
 pub mod directory_owner;
 pub mod duty_cycle;
-#[doc(hidden)]
 pub mod elastic;
 pub mod encryption;
 pub mod event_log;
@@ -32,10 +30,8 @@ pub mod point;
 pub mod ports;
 pub mod random;
 pub mod secret;
-#[doc(hidden)]
 pub mod snapshot_files;
 pub mod sources;
-#[doc(hidden)]
 pub mod tables;
 pub mod utc;
 pub mod wal;

@@ -149,7 +149,7 @@ impl MarkFileWriter {
 ///
 /// # Errors
 /// The file cannot be read or written.
-pub fn check_writable(files: &dyn Files, path: &Path) -> io::Result<()> {
+pub(crate) fn check_writable(files: &dyn Files, path: &Path) -> io::Result<()> {
     let file = files.open(path)?;
     let mut bytes = [0; SBE_HEADER_LENGTH];
     read_exact_at(&*file, &mut bytes, 0)?;

@@ -183,7 +183,6 @@ impl<N: Network + ?Sized> Network for Arc<N> {
 }
 
 /// See [`Socket::receive_identified`].
-#[doc(hidden)]
 pub type OnIdentified<'a> = &'a mut dyn FnMut(&Datagram<'_>, Option<&Identity>) -> Result<(), i32>;
 
 /// One bound UDP socket.
@@ -255,7 +254,6 @@ pub trait Socket: Send {
     }
 
     /// Enlarges the receive buffer to `length` bytes, as far as the host allows.
-    #[doc(hidden)]
     fn grow_receive_buffer(&mut self, length: usize) {
         let _ = length;
     }
@@ -269,19 +267,16 @@ pub trait Socket: Send {
 
     /// Like [`Socket::receive`], with the key of each sender if the socket encrypts. `on` returns
     /// the id of a stream that this sender may not use, to have it [denied](Socket::deny).
-    #[doc(hidden)]
     fn receive_identified(&mut self, limit: usize, on: OnIdentified<'_>) -> io::Result<usize> {
         self.receive(limit, &mut |datagram| _ = on(&datagram, None))
     }
 
     /// From now on, a socket that encrypts sends only to this audience; with `None` to any peer.
-    #[doc(hidden)]
     fn restrict(&mut self, audience: Option<&Audience>) {
         let _ = audience;
     }
 
     /// Reports on both sides that a peer may not use a stream.
-    #[doc(hidden)]
     fn deny(&mut self, peer: SocketAddr, stream_id: i32) {
         let _ = (peer, stream_id);
     }

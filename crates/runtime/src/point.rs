@@ -96,7 +96,6 @@ pub fn is_bug_injected(name: &str) -> bool {
 
 /// Shows a simulation the datagrams that are about to be sealed. Does nothing without the feature
 /// `points`.
-#[doc(hidden)]
 #[inline]
 pub fn before_sealing(datagrams: &[&[u8]]) {
     #[cfg(feature = "points")]
@@ -108,7 +107,6 @@ pub fn before_sealing(datagrams: &[&[u8]]) {
 
 /// Whether a simulation lets one of these two members stand for an earlier program, which does not
 /// know this message. Always false without the feature `points`.
-#[doc(hidden)]
 #[inline]
 #[must_use]
 pub fn is_message_unknown(members: [i32; 2], template_id: u16) -> bool {
@@ -176,13 +174,11 @@ mod armed {
 
     type Tap = Box<dyn Fn(&[u8])>;
 
-    #[doc(hidden)]
     pub fn set_tap(tap: impl Fn(&[u8]) + 'static) {
         TAP.set(Some(Box::new(tap)));
     }
 
     /// Takes pairs of a member id and a template id.
-    #[doc(hidden)]
     pub fn set_unknown_messages(unknown: Vec<(i32, u16)>) {
         UNKNOWN_MESSAGES.set(unknown);
     }

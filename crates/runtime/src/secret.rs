@@ -123,7 +123,6 @@ impl Secret {
 }
 
 /// A secret without what editors add to a file, unless nothing would be left.
-#[doc(hidden)]
 #[must_use]
 pub fn essence(bytes: &[u8]) -> &[u8] {
     let trimmed = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).trim_ascii_end();

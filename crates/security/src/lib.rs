@@ -18,7 +18,6 @@ mod sealing;
 
 pub use keys::authority::{Authority, IssuedKey};
 pub use keys::file::{FILE_LENGTH_MAX, KeyError, KeyFile};
-#[doc(hidden)]
 pub use {
     event::{Event, Refusal},
     keys::revocations::Revocations,

@@ -339,7 +339,6 @@ thread_local! {
 }
 
 /// Lets the present call of a user's code seem to take this long, although no virtual time passes.
-#[doc(hidden)]
 pub fn advance_stopwatch(span: Nanos) {
     STOPWATCH.set(STOPWATCH.get() + span);
 }

@@ -28,7 +28,6 @@ mod tables;
 mod trace;
 pub mod world;
 
-#[doc(hidden)]
 pub use background::advance_stopwatch;
 pub use crash::Image;
 pub use disk_faults::DiskFaults;

@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Removes the filter.
-    pub fn clear_filter(&mut self) {
+    pub(crate) fn clear_filter(&mut self) {
         lock(&self.network).set_filter(None);
     }
 

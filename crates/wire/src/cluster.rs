@@ -28,33 +28,25 @@
 //! member.
 
 pub mod backup;
-#[doc(hidden)]
 pub mod clock;
 pub mod egress;
-#[doc(hidden)]
 pub mod feed;
-#[doc(hidden)]
 pub mod files;
-#[doc(hidden)]
 pub mod fingerprint;
 pub mod identity;
 pub mod ingress;
 pub mod introduction;
 pub mod log;
 pub mod mark;
-#[doc(hidden)]
 pub mod member_list;
 pub mod node_state;
-#[doc(hidden)]
 pub mod operator;
 pub mod peer;
-#[doc(hidden)]
 pub mod private_events;
 pub mod progress;
 pub mod proof;
 pub mod query;
 pub mod recording_log;
-#[doc(hidden)]
 pub mod repair;
 pub mod retention;
 pub mod rules;
@@ -62,7 +54,6 @@ pub mod service;
 pub mod snapshot;
 pub mod snapshot_join;
 pub mod state_hash;
-#[doc(hidden)]
 pub mod tables;
 pub mod transfer;
 
@@ -119,5 +110,4 @@ open_enum! {
 }
 
 /// The first port of member 0, unless members and clients are given another one.
-#[doc(hidden)]
 pub const BASE_PORT: u16 = 9_000;

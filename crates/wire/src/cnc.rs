@@ -21,24 +21,24 @@ pub const HEADER_LENGTH: usize = 128;
 /// Offset of the version (`i32`): 0 until the rest of the file is ready.
 pub const VERSION_OFFSET: usize = 0;
 /// Offset of the length of the ring to the driver (`i32`), trailer included.
-pub const TO_DRIVER_LENGTH_OFFSET: usize = 4;
+pub(crate) const TO_DRIVER_LENGTH_OFFSET: usize = 4;
 /// Offset of the length of the broadcast to clients (`i32`), trailer included.
 pub const TO_CLIENTS_LENGTH_OFFSET: usize = 8;
 /// Offset of the length of the counters' metadata (`i32`).
-pub const COUNTERS_METADATA_LENGTH_OFFSET: usize = 12;
+pub(crate) const COUNTERS_METADATA_LENGTH_OFFSET: usize = 12;
 /// Offset of the length of the counters' values (`i32`).
-pub const COUNTERS_VALUES_LENGTH_OFFSET: usize = 16;
+pub(crate) const COUNTERS_VALUES_LENGTH_OFFSET: usize = 16;
 /// Offset of the length of the error log (`i32`).
-pub const ERROR_LOG_LENGTH_OFFSET: usize = 20;
+pub(crate) const ERROR_LOG_LENGTH_OFFSET: usize = 20;
 /// Offset of the client liveness timeout (`i64`, nanoseconds).
-pub const CLIENT_LIVENESS_TIMEOUT_OFFSET: usize = 24;
+pub(crate) const CLIENT_LIVENESS_TIMEOUT_OFFSET: usize = 24;
 /// Offset of the driver's start time (`i64`, epoch milliseconds).
-pub const START_TIMESTAMP_OFFSET: usize = 32;
+pub(crate) const START_TIMESTAMP_OFFSET: usize = 32;
 /// Offset of the driver's process id (`i64`).
-pub const PID_OFFSET: usize = 40;
+pub(crate) const PID_OFFSET: usize = 40;
 /// Offset of the page size of the driver's files (`i32`). Old drivers of Aeron write 0, which means
 /// [`FILE_PAGE_SIZE_DEFAULT`].
-pub const FILE_PAGE_SIZE_OFFSET: usize = 48;
+pub(crate) const FILE_PAGE_SIZE_OFFSET: usize = 48;
 /// The page size in bytes if the header has none.
 pub const FILE_PAGE_SIZE_DEFAULT: i32 = 4096;
 

@@ -57,7 +57,7 @@ impl ErrorCode {
     /// The body of the command cannot be decoded.
     pub const MALFORMED_COMMAND: Self = Self(7);
     /// The driver does not support this command.
-    pub const NOT_SUPPORTED: Self = Self(8);
+    pub(crate) const NOT_SUPPORTED: Self = Self(8);
     /// A host name in the channel cannot be resolved.
     pub const UNKNOWN_HOST: Self = Self(9);
     /// The failure is temporary: send the command again.
@@ -69,7 +69,7 @@ impl ErrorCode {
     /// A subscriber rejected an image.
     pub const IMAGE_REJECTED: Self = Self(13);
     /// A publisher revoked its publication.
-    pub const PUBLICATION_REVOKED: Self = Self(14);
+    pub(crate) const PUBLICATION_REVOKED: Self = Self(14);
 }
 
 impl fmt::Display for ErrorCode {

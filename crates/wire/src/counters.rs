@@ -12,7 +12,6 @@
 mod key;
 mod label;
 mod system;
-#[doc(hidden)]
 pub mod table;
 
 pub use key::{
@@ -75,7 +74,7 @@ pub mod channel_status {
     /// The channel is being closed.
     pub const CLOSING: i64 = 2;
     /// The channel failed.
-    pub const ERRORED: i64 = -1;
+    pub(crate) const ERRORED: i64 = -1;
 }
 
 /// Identifies a counter: the index of its records in both buffers.

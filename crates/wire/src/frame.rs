@@ -58,23 +58,23 @@ pub const BASE_HEADER_LENGTH: usize = 8;
 /// Length of the header of data and padding frames.
 pub const DATA_HEADER_LENGTH: usize = 32;
 /// Length of a setup frame.
-pub const SETUP_LENGTH: usize = 40;
+pub(crate) const SETUP_LENGTH: usize = 40;
 /// Length of a NAK.
-pub const NAK_LENGTH: usize = 28;
+pub(crate) const NAK_LENGTH: usize = 28;
 /// Length of a status message without group tag.
-pub const STATUS_MESSAGE_LENGTH: usize = 36;
+pub(crate) const STATUS_MESSAGE_LENGTH: usize = 36;
 /// Length of a status message with group tag.
-pub const STATUS_MESSAGE_TAGGED_LENGTH: usize = 44;
+pub(crate) const STATUS_MESSAGE_TAGGED_LENGTH: usize = 44;
 /// Length of a round-trip frame.
-pub const ROUND_TRIP_LENGTH: usize = 40;
+pub(crate) const ROUND_TRIP_LENGTH: usize = 40;
 /// Length of an error frame before its text.
 pub const ERROR_HEADER_LENGTH: usize = 40;
 /// Length of a response setup frame.
-pub const RESPONSE_SETUP_LENGTH: usize = 20;
+pub(crate) const RESPONSE_SETUP_LENGTH: usize = 20;
 /// Longest text of an error frame, in bytes.
 pub const ERROR_TEXT_LENGTH_MAX: usize = 1023;
 /// Largest MTU: the longest UDP payload that is a multiple of the frame alignment.
-pub const MTU_LENGTH_MAX: i32 = 65_504;
+pub(crate) const MTU_LENGTH_MAX: i32 = 65_504;
 /// The version that all frames carry.
 pub const VERSION: u8 = 0;
 
@@ -105,7 +105,7 @@ pub mod flags {
     /// Round trip: requests a reply.
     pub const REPLY: u8 = 0x80;
     /// Error: the frame has a group tag.
-    pub const HAS_GROUP_TAG: u8 = 0x08;
+    pub(crate) const HAS_GROUP_TAG: u8 = 0x08;
 }
 
 /// The type of a frame; unknown values are kept.
@@ -126,11 +126,11 @@ impl FrameType {
     /// A sender describes its stream.
     pub const SETUP: Self = Self(0x05);
     /// Measures the round-trip time.
-    pub const ROUND_TRIP: Self = Self(0x06);
+    pub(crate) const ROUND_TRIP: Self = Self(0x06);
     /// Name resolution.
-    pub const RESOLUTION: Self = Self(0x07);
+    pub(crate) const RESOLUTION: Self = Self(0x07);
     /// A responder sends the session id of its response publication.
-    pub const RESPONSE_SETUP: Self = Self(0x0B);
+    pub(crate) const RESPONSE_SETUP: Self = Self(0x0B);
     /// Reserved for extensions.
     pub const EXTENSION: Self = Self(0xFFFF);
 }

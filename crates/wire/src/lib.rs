@@ -21,7 +21,6 @@ pub mod frame;
 mod le;
 pub mod log;
 pub mod loss_report;
-#[doc(hidden)]
 pub mod mark;
 pub mod message;
 pub mod numbered;
@@ -29,7 +28,6 @@ mod open_enum;
 pub mod position;
 pub mod resolution;
 pub mod ring;
-#[doc(hidden)]
 pub mod sealed;
 pub mod time;
 pub mod uri;

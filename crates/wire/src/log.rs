@@ -19,7 +19,7 @@ pub const TERM_COUNT: usize = 3;
 /// Length in bytes of the metadata at the end of the file.
 pub const METADATA_LENGTH: usize = 4096;
 /// Offset of the tail counters (`i64` each, one per term): see [`RawTail`].
-pub const TAIL_COUNTERS_OFFSET: usize = 0;
+pub(crate) const TAIL_COUNTERS_OFFSET: usize = 0;
 /// Offset of the active term count (`i32`): the number of terms before the active one.
 pub const ACTIVE_TERM_COUNT_OFFSET: usize = 24;
 /// Offset of the position at which the stream ends (`i64`): `i64::MAX` until it is known.
@@ -33,74 +33,73 @@ pub const ACTIVE_TRANSPORT_COUNT_OFFSET: usize = 140;
 /// publication (`i32`). Only Coracle's driver writes it; for Aeron these bytes are padding.
 pub const REFUSAL_COUNT_OFFSET: usize = 252;
 /// Offset of the registration id of the publication or the correlation id of the image (`i64`).
-pub const CORRELATION_ID_OFFSET: usize = 256;
+pub(crate) const CORRELATION_ID_OFFSET: usize = 256;
 /// Offset of the initial term id (`i32`).
-pub const INITIAL_TERM_ID_OFFSET: usize = 264;
+pub(crate) const INITIAL_TERM_ID_OFFSET: usize = 264;
 /// Offset of the length of a frame header (`i32`), always 32.
-pub const DEFAULT_HEADER_LENGTH_OFFSET: usize = 268;
+pub(crate) const DEFAULT_HEADER_LENGTH_OFFSET: usize = 268;
 /// Offset of the MTU (`i32`).
-pub const MTU_LENGTH_OFFSET: usize = 272;
+pub(crate) const MTU_LENGTH_OFFSET: usize = 272;
 /// Offset of the term length (`i32`).
 pub const TERM_LENGTH_OFFSET: usize = 276;
 /// Offset of the page size of the file (`i32`).
-pub const PAGE_SIZE_OFFSET: usize = 280;
+pub(crate) const PAGE_SIZE_OFFSET: usize = 280;
 /// Offset of the publication window (`i32`, bytes).
-pub const PUBLICATION_WINDOW_LENGTH_OFFSET: usize = 284;
+pub(crate) const PUBLICATION_WINDOW_LENGTH_OFFSET: usize = 284;
 /// Offset of the receiver window (`i32`, bytes).
-pub const RECEIVER_WINDOW_LENGTH_OFFSET: usize = 288;
+pub(crate) const RECEIVER_WINDOW_LENGTH_OFFSET: usize = 288;
 /// Offset of the socket's send buffer length (`i32`).
-pub const SOCKET_SNDBUF_LENGTH_OFFSET: usize = 292;
+pub(crate) const SOCKET_SNDBUF_LENGTH_OFFSET: usize = 292;
 /// Offset of the system's default send buffer length (`i32`).
-pub const OS_DEFAULT_SNDBUF_LENGTH_OFFSET: usize = 296;
+pub(crate) const OS_DEFAULT_SNDBUF_LENGTH_OFFSET: usize = 296;
 /// Offset of the system's largest send buffer length (`i32`).
-pub const OS_MAX_SNDBUF_LENGTH_OFFSET: usize = 300;
+pub(crate) const OS_MAX_SNDBUF_LENGTH_OFFSET: usize = 300;
 /// Offset of the socket's receive buffer length (`i32`).
-pub const SOCKET_RCVBUF_LENGTH_OFFSET: usize = 304;
+pub(crate) const SOCKET_RCVBUF_LENGTH_OFFSET: usize = 304;
 /// Offset of the system's default receive buffer length (`i32`).
-pub const OS_DEFAULT_RCVBUF_LENGTH_OFFSET: usize = 308;
+pub(crate) const OS_DEFAULT_RCVBUF_LENGTH_OFFSET: usize = 308;
 /// Offset of the system's largest receive buffer length (`i32`).
-pub const OS_MAX_RCVBUF_LENGTH_OFFSET: usize = 312;
+pub(crate) const OS_MAX_RCVBUF_LENGTH_OFFSET: usize = 312;
 /// Offset of the number of ranges that may be retransmitted at a time (`i32`).
-pub const MAX_RESEND_OFFSET: usize = 316;
+pub(crate) const MAX_RESEND_OFFSET: usize = 316;
 /// Offset of the template for the headers of data frames (128 bytes, of which 32 are used).
-pub const DEFAULT_FRAME_HEADER_OFFSET: usize = 320;
+pub(crate) const DEFAULT_FRAME_HEADER_OFFSET: usize = 320;
 /// Offset of the entity tag (`i64`): see [`LogDescription::entity_tag`].
-pub const ENTITY_TAG_OFFSET: usize = 448;
+pub(crate) const ENTITY_TAG_OFFSET: usize = 448;
 /// Offset of the response correlation id (`i64`): see [`LogDescription::response_correlation_id`].
-pub const RESPONSE_CORRELATION_ID_OFFSET: usize = 456;
+pub(crate) const RESPONSE_CORRELATION_ID_OFFSET: usize = 456;
 /// Offset of the linger timeout (`i64`, nanoseconds).
-pub const LINGER_TIMEOUT_OFFSET: usize = 464;
+pub(crate) const LINGER_TIMEOUT_OFFSET: usize = 464;
 /// Offset of the window limit timeout of untethered subscribers (`i64`, nanoseconds).
-pub const UNTETHERED_WINDOW_LIMIT_TIMEOUT_OFFSET: usize = 472;
+pub(crate) const UNTETHERED_WINDOW_LIMIT_TIMEOUT_OFFSET: usize = 472;
 /// Offset of the resting timeout of untethered subscribers (`i64`, nanoseconds).
-pub const UNTETHERED_RESTING_TIMEOUT_OFFSET: usize = 480;
+pub(crate) const UNTETHERED_RESTING_TIMEOUT_OFFSET: usize = 480;
 /// Offset of the group flag (`u8`). [`LogSwitches`] describes this flag and the next seven.
-pub const GROUP_OFFSET: usize = 488;
+pub(crate) const GROUP_OFFSET: usize = 488;
 /// Offset of the response flag (`u8`).
-pub const IS_RESPONSE_OFFSET: usize = 489;
+pub(crate) const IS_RESPONSE_OFFSET: usize = 489;
 /// Offset of the rejoin flag (`u8`).
-pub const REJOIN_OFFSET: usize = 490;
+pub(crate) const REJOIN_OFFSET: usize = 490;
 /// Offset of the reliable flag (`u8`).
-pub const RELIABLE_OFFSET: usize = 491;
+pub(crate) const RELIABLE_OFFSET: usize = 491;
 /// Offset of the sparse flag (`u8`).
-pub const SPARSE_OFFSET: usize = 492;
+pub(crate) const SPARSE_OFFSET: usize = 492;
 /// Offset of the flag for signalling the end of the stream (`u8`).
-pub const SIGNAL_EOS_OFFSET: usize = 493;
+pub(crate) const SIGNAL_EOS_OFFSET: usize = 493;
 /// Offset of the flag for spies that count as connections (`u8`).
-pub const SPIES_SIMULATE_CONNECTION_OFFSET: usize = 494;
+pub(crate) const SPIES_SIMULATE_CONNECTION_OFFSET: usize = 494;
 /// Offset of the tether flag (`u8`).
-pub const TETHER_OFFSET: usize = 495;
+pub(crate) const TETHER_OFFSET: usize = 495;
 /// Offset of the revoked flag (`u8`), stored with release ordering while the log is in use.
 pub const IS_PUBLICATION_REVOKED_OFFSET: usize = 496;
 /// Offset of the kind of log (`u8`), see [`LogKind`].
-pub const KIND_OFFSET: usize = 497;
+pub(crate) const KIND_OFFSET: usize = 497;
 /// Offset of the linger timeout of untethered subscribers (`i64`, nanoseconds). This offset is not
 /// a multiple of 8, so the field cannot be accessed as an atomic.
-pub const UNTETHERED_LINGER_TIMEOUT_OFFSET: usize = 500;
+pub(crate) const UNTETHERED_LINGER_TIMEOUT_OFFSET: usize = 500;
 
 /// Offsets of the state of an elastic log. Only Coracle uses them; for Aeron these bytes are
 /// padding. Writers change the first cache line, and the driver the second one.
-#[doc(hidden)]
 pub mod elastic {
     /// The position up to which writers have reserved pages, and a generation (`i64`).
     pub const RESERVED_OFFSET: usize = 3840;
@@ -123,9 +122,9 @@ pub mod elastic {
 }
 
 /// Smallest page size of a file, in bytes.
-pub const PAGE_SIZE_MIN: i32 = 4096;
+pub(crate) const PAGE_SIZE_MIN: i32 = 4096;
 /// Largest page size of a file, in bytes.
-pub const PAGE_SIZE_MAX: i32 = 1024 * 1024 * 1024;
+pub(crate) const PAGE_SIZE_MAX: i32 = 1024 * 1024 * 1024;
 /// Longest message in bytes, for any term length.
 pub const MESSAGE_LENGTH_MAX: i32 = 16 * 1024 * 1024;
 
@@ -355,7 +354,7 @@ pub enum LogError {
 impl LogDescription {
     /// The template for the headers of data frames in this log.
     #[must_use]
-    pub const fn default_header(&self) -> DataHeader {
+    pub(crate) const fn default_header(&self) -> DataHeader {
         DataHeader {
             frame_length: 0,
             version: 0,

@@ -11,7 +11,7 @@ const SCHEMA_VERSION: u16 = 2;
 /// Whether a file that begins with these bytes has the old layout. Requires a likely version and
 /// start time, so that a corrupt file of the present layout does not pass.
 #[must_use]
-pub fn lacks_header(bytes: &[u8]) -> bool {
+pub(crate) fn lacks_header(bytes: &[u8]) -> bool {
     let version = bytes.first_chunk().map(|it| i32::from_le_bytes(*it));
     let start_ms = bytes.get(16..).and_then(<[u8]>::first_chunk).map(|it| i64::from_le_bytes(*it));
     version.is_some_and(|it| it == -1 || (1..4 << 16).contains(&it))

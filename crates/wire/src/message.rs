@@ -162,7 +162,6 @@ pub const fn offset(fields: &[(&str, u16)], field: &str) -> usize {
     }
 }
 
-#[doc(hidden)]
 pub const fn find_offset(fields: &[(&str, u16)], field: &str) -> Option<usize> {
     let mut offset = 0;
     let mut index = 0;

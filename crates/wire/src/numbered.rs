@@ -31,13 +31,9 @@
 //! A service of the first version decodes `open` as a request and refuses it, without any effect.
 //! The client recognises the version of the service by the answer.
 
-#[doc(hidden)]
 pub mod answers;
-#[doc(hidden)]
 pub mod attachment;
-#[doc(hidden)]
 pub mod batch;
-#[doc(hidden)]
 pub mod envelope;
 pub mod reports;
 

@@ -52,7 +52,7 @@ pub mod to_driver {
     /// Value of the heartbeat after the driver has shut down in an orderly way.
     pub const HEARTBEAT_CLOSED: i64 = -1;
     /// Default length of the buffer, trailer included.
-    pub const LENGTH_DEFAULT: usize = 1024 * 1024 + TRAILER_LENGTH;
+    pub(crate) const LENGTH_DEFAULT: usize = 1024 * 1024 + TRAILER_LENGTH;
 }
 
 /// The one-to-many broadcast from the driver to clients.
@@ -68,7 +68,7 @@ pub mod to_clients {
     /// there.
     pub const LATEST_OFFSET: usize = 16;
     /// Default length of the buffer, trailer included.
-    pub const LENGTH_DEFAULT: usize = 1024 * 1024 + TRAILER_LENGTH;
+    pub(crate) const LENGTH_DEFAULT: usize = 1024 * 1024 + TRAILER_LENGTH;
 }
 
 /// The capacity of a buffer of `length` bytes with a trailer of `trailer` bytes.

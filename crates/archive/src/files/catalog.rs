@@ -55,7 +55,7 @@ pub use recording::Recording;
 pub use wire::archive::catalog::FILE_NAME;
 
 /// A position or time that is not known yet.
-pub const NULL_VALUE: i64 = -1;
+pub(crate) const NULL_VALUE: i64 = -1;
 
 /// Why the catalog cannot be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -373,7 +373,7 @@ impl Catalog {
     /// The id of the newest recording with at least the id `min_id` for which `is_match` returns
     /// true.
     #[must_use]
-    pub fn find_last(&self, min_id: i64, is_match: impl Fn(&Recording) -> bool) -> Option<i64> {
+    pub(crate) fn find_last(&self, min_id: i64, is_match: impl Fn(&Recording) -> bool) -> Option<i64> {
         let mut recordings = self.entries.range(min_id..).rev();
         recordings.find(|(_, entry)| is_match(&entry.recording)).map(|(id, _)| *id)
     }
@@ -381,7 +381,7 @@ impl Catalog {
     /// The part of an entry that a listing sends: from the recording id to the end of the entry,
     /// padding included. `None` if no valid recording has this id.
     #[must_use]
-    pub fn listing_bytes(&self, recording_id: i64) -> Option<Vec<u8>> {
+    pub(crate) fn listing_bytes(&self, recording_id: i64) -> Option<Vec<u8>> {
         let entry = self.entries.get(&recording_id)?;
         let mut frame = vec![0; entry.frame_length];
         let descriptor = entry.recording.descriptor();

@@ -99,7 +99,7 @@ impl MarkFile {
     /// Writes the archive's id into the file. The id may be unknown when the file is created: by
     /// default it is the id of the archive's own Aeron client, which has not connected to the
     /// driver at that time.
-    pub fn set_archive_id(&mut self, archive_id: i64) {
+    pub(crate) fn set_archive_id(&mut self, archive_id: i64) {
         // Only tools read the id, so a failed write is ignored.
         let _ = self.0.writer().set_i64(ARCHIVE_ID_OFFSET, archive_id);
     }

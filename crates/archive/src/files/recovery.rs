@@ -478,7 +478,7 @@ pub(crate) fn zero_tail(
 ///
 /// # Errors
 /// The directory cannot be listed or changed.
-pub fn remove_spares(files: &dyn Files, directory: &Path) -> io::Result<usize> {
+pub(crate) fn remove_spares(files: &dyn Files, directory: &Path) -> io::Result<usize> {
     let mut count = 0;
     for entry in files.list(directory)? {
         if let Some(segment::Name::Spare(..)) = segment::parse_name(&entry.name) {

@@ -46,7 +46,7 @@ impl Layout {
 
     /// Whether `position` is the first byte of a segment.
     #[must_use]
-    pub const fn is_base(&self, position: i64) -> bool {
+    pub(crate) const fn is_base(&self, position: i64) -> bool {
         self.base(position) == position
     }
 }

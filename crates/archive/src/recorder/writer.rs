@@ -356,7 +356,7 @@ impl Writer {
     /// # Errors
     /// The segment could not be created or renamed, and the current one is full: the recording has
     /// to end.
-    pub fn on_prepared(
+    pub(crate) fn on_prepared(
         &mut self,
         outcome: io::Result<Arc<dyn File>>,
         background: &mut dyn Background,
@@ -381,14 +381,14 @@ impl Writer {
 
     /// Clears the list of files to sync. Called instead of [`Writer::take_unsynced`] by an archive
     /// that does not sync.
-    pub fn forget_unsynced(&mut self) {
+    pub(crate) fn forget_unsynced(&mut self) {
         self.unsynced.clear();
         self.is_directory_unsynced = false;
     }
 
     /// Whether anything was written since the last call of [`Writer::take_unsynced`].
     #[must_use]
-    pub fn is_unsynced(&self) -> bool {
+    pub(crate) fn is_unsynced(&self) -> bool {
         !self.unsynced.is_empty() || self.is_directory_unsynced
     }
 

@@ -343,7 +343,6 @@ impl ClusterBackup {
     }
 
     /// Lets consumers read the feeds of the services at the ingress endpoint of `member`.
-    #[doc(hidden)]
     pub fn serve_feed(
         &mut self,
         member: &crate::config::Config,
@@ -367,7 +366,6 @@ impl ClusterBackup {
 
     /// Names recordings of the copy, each with a position at which it is damaged, so that the
     /// backup repairs them before it calls the copy complete.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_damage(mut self, places: &[(i64, i64)]) -> Self {
         let suspect = |&(id, position)| (RecordingId(id), Some(Position(position)));

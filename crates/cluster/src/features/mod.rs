@@ -5,12 +5,10 @@
 //! each other: what one needs from another is in [`Facts`](crate::member::Facts).
 
 pub mod backup_server;
-#[doc(hidden)]
 pub mod clocks;
 mod diagnosis;
 pub mod disk_space;
 pub(crate) mod files;
-#[doc(hidden)]
 pub mod fingerprints;
 pub mod identity;
 mod interface;
@@ -18,11 +16,9 @@ pub(crate) mod members;
 pub(crate) mod operators;
 pub(crate) mod progress;
 pub(crate) mod queries;
-#[doc(hidden)]
 pub mod repair;
 pub(crate) mod replacement;
 pub mod retention;
-#[doc(hidden)]
 pub mod rules;
 mod snapshot_check;
 pub(crate) mod snapshot_join;

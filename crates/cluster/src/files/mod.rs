@@ -12,5 +12,4 @@ pub mod node_state;
 pub mod persist;
 pub mod recording_log;
 pub(crate) mod slot_file;
-#[doc(hidden)]
 pub mod small_files;

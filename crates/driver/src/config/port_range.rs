@@ -17,7 +17,7 @@ impl PortRange {
 
     /// Whether the operating system chooses the port.
     #[must_use]
-    pub const fn is_any(self) -> bool {
+    pub(crate) const fn is_any(self) -> bool {
         self.low == 0 && self.high == 0
     }
 }

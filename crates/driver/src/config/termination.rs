@@ -16,7 +16,7 @@ pub enum Termination {
 impl Termination {
     /// Whether a request with this token is granted.
     #[must_use]
-    pub fn permits(&self, token: &[u8]) -> bool {
+    pub(crate) fn permits(&self, token: &[u8]) -> bool {
         match self {
             Self::Deny => false,
             Self::Allow => true,

@@ -51,7 +51,7 @@ impl Counter {
 
     /// Stores the value if it is larger than the present one. Returns whether it was larger.
     #[inline]
-    pub fn propose_max(&mut self, value: i64) -> bool {
+    pub(crate) fn propose_max(&mut self, value: i64) -> bool {
         let is_larger = value > self.get();
         if is_larger {
             self.set_release(value);

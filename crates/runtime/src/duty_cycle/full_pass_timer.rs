@@ -72,14 +72,12 @@ impl FullPassTimer {
 
     /// A timer for an agent that calls [`FullPassTimer::on_rare_event`]. The first such event after
     /// a quiet time may wait for 2 ms.
-    #[doc(hidden)]
     #[must_use]
     pub const fn relaxed() -> Self {
         Self { relaxed_from: Some(Nanos(i64::MIN)), ..Self::new() }
     }
 
     /// Called when there was work that only full passes do, or when such work is expected.
-    #[doc(hidden)]
     pub fn on_rare_event(&mut self, now: Now) {
         self.relaxed_from = self.relaxed_from.map(|_| now.mono + ALERT_SPAN);
         self.span_bits = self.span_bits.min(SPAN_BITS);

@@ -26,7 +26,6 @@ pub(super) struct Told {
 
 impl Links {
     /// The revoked keys that members have named and the keyring lacks. Precedes [`Links::drain`].
-    #[doc(hidden)]
     pub fn take_revocations(&mut self) -> Revocations {
         Revocations(self.output.revoked.drain(..).collect())
     }

@@ -32,22 +32,22 @@ pub const LENGTH_OFFSET: usize = offset(DescriptorHeader::FIELDS, "length");
 /// Offset of the state in a frame.
 pub const STATE_OFFSET: usize = offset(DescriptorHeader::FIELDS, "state");
 /// Offset of the checksum in a frame. The checksum covers the bytes after the header.
-pub const CHECKSUM_OFFSET: usize = offset(DescriptorHeader::FIELDS, "checksum");
+pub(crate) const CHECKSUM_OFFSET: usize = offset(DescriptorHeader::FIELDS, "checksum");
 /// Offset of the control session id in a frame. The field has the id from the request that last
 /// extended the recording; 0 if there was none.
-pub const CONTROL_SESSION_ID_OFFSET: usize = offset_in_frame("control_session_id");
+pub(crate) const CONTROL_SESSION_ID_OFFSET: usize = offset_in_frame("control_session_id");
 /// Offset of the correlation id in a frame. The field has the id from the request that last
 /// extended the recording; 0 if there was none.
-pub const CORRELATION_ID_OFFSET: usize = offset_in_frame("correlation_id");
+pub(crate) const CORRELATION_ID_OFFSET: usize = offset_in_frame("correlation_id");
 /// Offset of the recording id in a frame. An archive that lists recordings sends the bytes from
 /// here on unchanged.
 pub const RECORDING_ID_OFFSET: usize = offset_in_frame("recording_id");
 /// Offset of the stop time in a frame.
-pub const STOP_TIMESTAMP_OFFSET: usize = offset_in_frame("stop_timestamp");
+pub(crate) const STOP_TIMESTAMP_OFFSET: usize = offset_in_frame("stop_timestamp");
 /// Offset of the start position in a frame.
-pub const START_POSITION_OFFSET: usize = offset_in_frame("start_position");
+pub(crate) const START_POSITION_OFFSET: usize = offset_in_frame("start_position");
 /// Offset of the stop position in a frame.
-pub const STOP_POSITION_OFFSET: usize = offset_in_frame("stop_position");
+pub(crate) const STOP_POSITION_OFFSET: usize = offset_in_frame("stop_position");
 /// Offset of the session id in a frame.
 pub const SESSION_ID_OFFSET: usize = offset_in_frame("session_id");
 

@@ -16,7 +16,7 @@ use crate::bytes::{DecodeError, Reader};
 /// Type id of the counter, above all those that Aeron uses.
 pub const TYPE_ID: i32 = 1_140;
 /// Length of the counter's key, in bytes.
-pub const KEY_LENGTH: usize = 32;
+pub(crate) const KEY_LENGTH: usize = 32;
 
 /// The key of the counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

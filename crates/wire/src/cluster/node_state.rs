@@ -25,7 +25,7 @@ pub const FILE_NAME: &str = "node-state.dat";
 /// Length of the file in bytes. After the records, a new file has only zeros.
 pub const FILE_LENGTH: usize = 1024 * 1024;
 /// Version of the layout. Files with the same major part can be read.
-pub const FILE_VERSION: SemanticVersion = SemanticVersion::new(0, 3, 0);
+pub(crate) const FILE_VERSION: SemanticVersion = SemanticVersion::new(0, 3, 0);
 /// Offset of the candidate term in a file that [`encode`] wrote.
 pub const CANDIDATE_TERM_ID_OFFSET: usize =
     CANDIDATE_OFFSET + offset(CandidateTerm::FIELDS, "candidate_term_id");

@@ -169,7 +169,6 @@ messages! {
 }
 
 /// What tells a busy member from a lost one (docs/internals/queries.md).
-#[doc(hidden)]
 pub mod load {
     use crate::message::messages;
     use crate::time::Nanos;

@@ -9,32 +9,24 @@ pub const SKIPPED_MAX: usize = 100;
 /// The newest format of what members store and compute (docs/operating/upgrade.md).
 pub const FORMAT: u32 = 9;
 /// The first format with fingerprints.
-#[doc(hidden)]
 pub const FINGERPRINTS_FORMAT: u32 = 4;
 /// The first format in which idempotency keys age by running time.
-#[doc(hidden)]
 pub const RUNNING_TIME_FORMAT: u32 = 5;
 /// The first format in which a handler that panics fails alone.
-#[doc(hidden)]
 pub const FAILURES_FORMAT: u32 = 6;
 /// The first format with idempotency keys on disk, and with quotas.
-#[doc(hidden)]
 pub const DISK_FORMAT: u32 = 7;
 /// The first format with random values.
-#[doc(hidden)]
 pub const RANDOM_FORMAT: u32 = 8;
 /// The first format whose log says which defaults a cluster and a version of its service follow.
-#[doc(hidden)]
 pub const DEFAULTS_FORMAT: u32 = 9;
 /// Raise this with each change of what format 9 stores or computes, until its sample data is
 /// committed. A build refuses the logs and snapshots of any other revision.
 const DEFAULTS_REVISION: i32 = 1;
 /// How many [`Signal::Secret`]s make a new secret.
-#[doc(hidden)]
 pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them
 /// again. The answer is a text for people.
-#[doc(hidden)]
 pub const FAILED_TIMERS: &[u8] = b"\x04timers";
 /// No rules have this bit. So a program without formats takes [`Signal::Format`] for a switch to
 /// rules that it lacks, and ends.

@@ -164,7 +164,7 @@ impl SystemCounter {
 
     /// The system counter with this counter id; `None` if the id belongs to another counter.
     #[must_use]
-    pub fn from_id(id: i32) -> Option<Self> {
+    pub(crate) fn from_id(id: i32) -> Option<Self> {
         Self::ALL.get(usize::try_from(id).ok()?).copied()
     }
 

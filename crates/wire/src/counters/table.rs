@@ -23,7 +23,6 @@ pub struct CounterRow {
 
 /// Declares a section of the table, and a constant for each of its rows. A row has the form
 /// `NAME = type id, "label" => "metric";`, in which the metric is optional.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! counters {
     ($vis:vis const $section:ident;

@@ -15,7 +15,6 @@ pub const KEY_REUSED: &[u8] = b"error: key reused";
 pub const KEYS_FULL: &[u8] = b"error: keys full";
 /// The query that asks a typed service for how long this caller's new keys are refused. The answer
 /// is milliseconds in decimal digits.
-#[doc(hidden)]
 pub const KEY_WAIT: &[u8] = b"\x04key wait";
 /// The answer if the sender may not name this caller.
 pub const NO_GATEWAY: &[u8] = b"error: no gateway";
@@ -41,7 +40,6 @@ impl<'a> Envelope<'a> {
     }
 
     /// Like [`Envelope::decode`], but any other message is a payload without caller and key.
-    #[doc(hidden)]
     #[must_use]
     #[inline]
     pub fn open(message: &'a [u8]) -> Self {

@@ -305,7 +305,7 @@ impl ChannelUri {
     ///
     /// # Errors
     /// The value is neither a number nor `prototype`.
-    pub fn response_correlation(&self) -> Result<Option<ResponseCorrelation>, UriError> {
+    pub(crate) fn response_correlation(&self) -> Result<Option<ResponseCorrelation>, UriError> {
         self.parse_parameter(key::RESPONSE_CORRELATION_ID, "a 64-bit number or prototype", |text| {
             Some(match text {
                 "prototype" => ResponseCorrelation::Prototype,

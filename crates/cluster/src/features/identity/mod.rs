@@ -6,5 +6,4 @@ mod query;
 
 pub use crate::files::identity::{FILE_NAME, check_archive, keep_log, read};
 pub(super) use feature::IdentityKeeper;
-#[doc(hidden)]
 pub use query::IdentityQuery;
