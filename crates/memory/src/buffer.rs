@@ -382,28 +382,12 @@ impl AtomicBuffer {
         }
     }
 
-    /// Copies `length` bytes of another buffer to `offset`, without ordering. The two may overlap.
-    pub(crate) fn copy_from(&self, offset: usize, source: &Self, source_offset: usize, length: usize) {
-        let target = self.range(offset, length);
-        let source = source.range(source_offset, length);
-        // SAFETY: condition 1 for both ranges; condition 5 for races; `copy` allows overlap.
-        unsafe { ptr::copy(source.as_ptr(), target.as_ptr(), length) };
-    }
-
     /// Sets `length` bytes at `offset` to zero, without ordering.
     #[inline]
     pub fn zero(&self, offset: usize, length: usize) {
         let target = self.range(offset, length);
         // SAFETY: condition 1 as checked by `range`; condition 5 for races.
         unsafe { ptr::write_bytes(target.as_ptr(), 0, length) };
-    }
-
-    /// Loads an `i64` that need not be aligned, without ordering or atomicity.
-    #[must_use]
-    pub(crate) fn load_i64_unaligned(&self, offset: usize) -> i64 {
-        let mut bytes = [0; 8];
-        self.copy_out(offset, &mut bytes);
-        i64::from_le_bytes(bytes)
     }
 
     /// The bytes of a published range, in place.
@@ -542,7 +526,6 @@ mod tests {
         buffer.copy_out(8, &mut bytes);
         assert_eq!(bytes, [8, 7, 6, 5, 4, 3, 2, 1]);
         assert_eq!(buffer.load_i32_acquire(12), 0x0102_0304);
-        assert_eq!(buffer.load_i64_unaligned(9), 0x01_0203_0405_0607);
     }
 
     #[test]

@@ -155,7 +155,7 @@ impl AtomicBuffer {
     }
 
     #[must_use]
-    pub(crate) fn load_i32(&self, offset: usize) -> i32 {
+    pub fn load_i32(&self, offset: usize) -> i32 {
         self.load(offset, 4, Ordering::Relaxed) as i32
     }
 
@@ -181,7 +181,7 @@ impl AtomicBuffer {
         }
     }
 
-    pub(crate) fn compare_exchange_i32(&self, offset: usize, current: i32, new: i32) -> bool {
+    pub fn compare_exchange_i32(&self, offset: usize, current: i32, new: i32) -> bool {
         let at = self.word_offset(offset, 4);
         let shift = 8 * (at % 8);
         let update = |old: u64| {
@@ -215,7 +215,7 @@ impl AtomicBuffer {
         self.region.cell(at).fetch_add(delta as u64, Ordering::AcqRel) as i64
     }
 
-    pub(crate) fn compare_exchange_i64(&self, offset: usize, current: i64, new: i64) -> bool {
+    pub fn compare_exchange_i64(&self, offset: usize, current: i64, new: i64) -> bool {
         let at = self.word_offset(offset, 8);
         self.region
             .cell(at)
@@ -228,11 +228,11 @@ impl AtomicBuffer {
         self.load(offset, 1, Ordering::Acquire) as u8
     }
 
-    pub(crate) fn store_u8(&self, offset: usize, value: u8) {
+    pub fn store_u8(&self, offset: usize, value: u8) {
         self.store(offset, 1, u64::from(value), Ordering::Relaxed);
     }
 
-    pub(crate) fn store_u8_release(&self, offset: usize, value: u8) {
+    pub fn store_u8_release(&self, offset: usize, value: u8) {
         self.store(offset, 1, u64::from(value), Ordering::Release);
     }
 
@@ -244,20 +244,20 @@ impl AtomicBuffer {
         }
     }
 
-    pub(crate) fn store_header_last(&self, offset: usize, words: [i64; 4]) {
+    pub fn store_header_last(&self, offset: usize, words: [i64; 4]) {
         for index in [3, 2, 1] {
             self.store_i64(offset + 8 * index, words[index]);
         }
         self.store_i64_release(offset, words[0]);
     }
 
-    pub(crate) fn store_frame(&self, offset: usize, words: [i64; 4], payload: &[u8], length: i32) {
+    pub fn store_frame(&self, offset: usize, words: [i64; 4], payload: &[u8], length: i32) {
         self.store_header_first(offset, words);
         self.copy_in(offset + 32, payload);
         self.store_i32_release(offset, length);
     }
 
-    pub(crate) fn store_unreachable_frame(&self, offset: usize, words: [i64; 4], payload: &[u8]) {
+    pub fn store_unreachable_frame(&self, offset: usize, words: [i64; 4], payload: &[u8]) {
         for (index, word) in words.iter().enumerate() {
             self.store_i64(offset + 8 * index, *word);
         }
@@ -267,7 +267,7 @@ impl AtomicBuffer {
     pub(crate) fn prefetch(&self, _offset: usize) {}
 
     #[must_use]
-    pub(crate) fn load_halves_acquire(&self, offset: usize) -> (i32, i32) {
+    pub fn load_halves_acquire(&self, offset: usize) -> (i32, i32) {
         let first = self.load_i32_acquire(offset);
         (first, self.load_i32(offset + 4))
     }
@@ -306,25 +306,12 @@ impl AtomicBuffer {
         }
     }
 
-    pub(crate) fn copy_from(&self, offset: usize, source: &Self, source_offset: usize, length: usize) {
-        let mut bytes = vec![0; length];
-        source.copy_out(source_offset, &mut bytes);
-        self.copy_in(offset, &bytes);
-    }
-
     pub fn zero(&self, offset: usize, length: usize) {
         let at = self.region_offset(offset, length);
         assert!(at % 8 == 0 && length % 8 == 0, "the model zeroes whole cells");
         for cell in self.region.existing_cells(at, length) {
             self.region.store_cell(&cell, 0, Ordering::Relaxed);
         }
-    }
-
-    #[must_use]
-    pub(crate) fn load_i64_unaligned(&self, offset: usize) -> i64 {
-        let mut bytes = [0; 8];
-        self.copy_out(offset, &mut bytes);
-        i64::from_le_bytes(bytes)
     }
 
     /// # Safety

@@ -19,11 +19,6 @@ pub use counter::{Counter, CounterReader};
 pub use manager::CountersManager;
 pub use reader::{CounterRecord, CountersReader};
 
-/// Milliseconds between freeing a counter and reusing its id.
-///
-/// The default of `aeron.counters.free.to.reuse.timeout`, as in Aeron.
-pub(crate) const REUSE_DELAY_MS_DEFAULT: i64 = 1000;
-
 /// Why a counter cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CounterError {
@@ -75,7 +70,7 @@ mod tests {
     fn manager(capacity: usize) -> CountersManager {
         let metadata = AtomicBuffer::new(Region::heap(capacity * METADATA_LENGTH));
         let values = AtomicBuffer::new(Region::heap(capacity * VALUE_LENGTH));
-        CountersManager::new(metadata, values, REUSE_DELAY_MS_DEFAULT)
+        CountersManager::new(metadata, values, 1_000)
     }
 
     #[test]
@@ -85,9 +80,8 @@ mod tests {
         counter.identify(7, 8, 9);
         // Both functions return the previous value.
         assert_eq!((counter.increment(), counter.add(4)), (0, 1));
-        assert!(counter.propose_max(6) && !counter.propose_max(5));
         let record = counters.reader().record(counter.id()).unwrap();
-        assert_eq!((record.value, record.state, record.type_id), (6, state::ALLOCATED, TYPE));
+        assert_eq!((record.value, record.state, record.type_id), (5, state::ALLOCATED, TYPE));
         assert_eq!((record.registration_id, record.owner_id, record.reference_id), (7, 8, 9));
         assert_eq!((&record.key[..4], record.label.as_str()), (&b"key\0"[..], "label"));
         assert_eq!(record.free_for_reuse_deadline_ms, i64::MAX);

@@ -19,8 +19,6 @@ pub const ACTIVATING_MS: i64 = i64::MAX;
 const TAKE_OVER_MS: i64 = 60_000;
 /// Timestamp after an orderly shutdown or a failed start.
 pub const TERMINATED_MS: i64 = -1;
-/// Version after a failed start.
-pub(crate) const VERSION_FAILED: i32 = -1;
 
 /// Why a mark file cannot be taken over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -72,7 +70,7 @@ impl MarkFile {
     /// The version: 0 until the file is ready, negative after a failed start.
     #[must_use]
     pub fn version(&self) -> i32 {
-        // Acquire: pairs with the release store in `signal_ready`.
+        // Acquire: pairs with the release store of the owner.
         self.buffer.load_i32_acquire(self.version_offset)
     }
 
@@ -128,29 +126,6 @@ impl MarkFile {
         Ok(())
     }
 
-    /// Writes a heartbeat.
-    pub(crate) fn set_timestamp_ms(&self, now_ms: i64) {
-        self.buffer.store_i64_release(self.timestamp_offset, now_ms);
-    }
-
-    /// Marks the file as ready for readers. Call this when everything else in it is written.
-    pub(crate) fn signal_ready(&self, version: i32, now_ms: i64) {
-        self.set_timestamp_ms(now_ms);
-        // Release, last: pairs with the acquire load in `version`.
-        self.buffer.store_i32_release(self.version_offset, version);
-    }
-
-    /// Marks the start as failed.
-    pub(crate) fn signal_failed(&self) {
-        self.set_timestamp_ms(TERMINATED_MS);
-        self.buffer.store_i32_release(self.version_offset, VERSION_FAILED);
-    }
-
-    /// Marks the file as free after an orderly shutdown.
-    pub(crate) fn signal_terminated(&self) {
-        self.set_timestamp_ms(TERMINATED_MS);
-    }
-
     /// The contents of the whole file.
     #[must_use]
     pub fn buffer(&self) -> &AtomicBuffer {
@@ -169,9 +144,6 @@ mod tests {
     use super::*;
     use crate::region::Region;
 
-    /// Version 0.3.0 of the file's layout.
-    const VERSION: i32 = 3 << 8;
-
     fn file() -> MarkFile {
         MarkFile::new(AtomicBuffer::new(Region::heap(4096)), 8, 16)
     }
@@ -186,7 +158,7 @@ mod tests {
     #[test]
     fn a_mark_file_is_taken_over_only_after_the_heartbeat_timeout() {
         let file = file();
-        file.signal_ready(VERSION, 100_000);
+        file.buffer.store_i64_release(16, 100_000);
         let active = TakeOverError::Active { timestamp_ms: 100_000, now_ms: 109_999 };
         assert_eq!(file.take_over(109_999, 10_000), Err(active));
         assert_eq!(file.take_over(110_000, 10_000), Ok(()));
@@ -195,7 +167,7 @@ mod tests {
     #[test]
     fn the_timestamp_of_take_over_briefly_expires_if_the_process_crashes() {
         let file = file();
-        file.signal_ready(VERSION, 100_000);
+        file.buffer.store_i64_release(16, 100_000);
         assert_eq!(file.take_over_briefly(110_000, 10_000), Ok(()));
         // The first process wrote a timestamp 60 s in the future.
         let active = TakeOverError::Active { timestamp_ms: 170_000, now_ms: 179_999 };
@@ -204,13 +176,10 @@ mod tests {
     }
 
     #[test]
-    fn an_orderly_shutdown_and_a_failed_start_free_the_mark_file() {
+    fn an_orderly_shutdown_frees_the_mark_file() {
         let file = file();
-        file.signal_ready(VERSION, 100_000);
-        file.signal_terminated();
-        assert_eq!((file.timestamp_ms(), file.version()), (-1, VERSION));
+        file.buffer.store_i64_release(16, 100_000);
+        file.buffer.store_i64_release(16, TERMINATED_MS);
         assert_eq!(file.take_over(100_001, 10_000), Ok(()));
-        file.signal_failed();
-        assert_eq!((file.timestamp_ms(), file.version()), (-1, -1));
     }
 }

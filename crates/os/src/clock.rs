@@ -57,12 +57,6 @@ impl PassClock {
     }
 }
 
-/// CPU time in nanoseconds that all threads of this process have used.
-#[must_use]
-pub(crate) fn process_cpu() -> Nanos {
-    Nanos(read(libc::CLOCK_PROCESS_CPUTIME_ID))
-}
-
 fn read(clock: libc::clockid_t) -> i64 {
     let mut time = MaybeUninit::<libc::timespec>::zeroed();
     // SAFETY: the pointer is valid for a write of a timespec.
@@ -84,7 +78,6 @@ mod tests {
         let (first, second) = (now(), now());
         assert!(first.mono <= second.mono && second.mono <= now_mono());
         assert!(first.epoch_millis() > 1_700_000_000_000);
-        assert!(process_cpu() > Nanos(0));
     }
 
     #[test]

@@ -311,17 +311,6 @@ impl<T: Setting> Setting for Option<T> {
     }
 }
 
-/// Writes rows as a table in Markdown.
-///
-/// # Errors
-/// Any error of the target.
-pub(crate) fn write_table(rows: &[OptionRow], target: &mut dyn std::fmt::Write) -> std::fmt::Result {
-    writeln!(target, "| property | default | meaning |\n|---|---|---|")?;
-    rows.iter().try_for_each(|row| {
-        writeln!(target, "| `{}` | {} | {} |", row.property, row.default, row.documentation)
-    })
-}
-
 #[cfg(test)]
 #[allow(unreachable_pub)] // The macro generates public items, for its users.
 mod tests {
@@ -400,9 +389,9 @@ mod tests {
 
     #[test]
     fn the_table_has_a_row_for_each_option() {
-        let mut table = String::new();
-        write_table(&Sample::options(), &mut table).unwrap();
-        assert!(table.contains("| `sample.term.length` | 65536 | Length of a term, in bytes. |"));
+        let row = Sample::options().into_iter().find(|row| row.property == "sample.term.length");
+        let row = row.map(|row| (row.default.to_string(), row.documentation));
+        assert_eq!(row, Some(("65536".to_string(), "Length of a term, in bytes.")));
         assert_eq!(variable_name("sample.timeout"), "SAMPLE_TIMEOUT");
     }
 

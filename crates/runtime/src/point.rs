@@ -174,6 +174,7 @@ mod armed {
 
     type Tap = Box<dyn Fn(&[u8])>;
 
+    /// Shows `tap` each datagram that this thread is about to seal.
     pub fn set_tap(tap: impl Fn(&[u8]) + 'static) {
         TAP.set(Some(Box::new(tap)));
     }

@@ -73,8 +73,6 @@ pub mod channel_status {
     pub const ACTIVE: i64 = 1;
     /// The channel is being closed.
     pub const CLOSING: i64 = 2;
-    /// The channel failed.
-    pub(crate) const ERRORED: i64 = -1;
 }
 
 /// Identifies a counter: the index of its records in both buffers.

@@ -25,8 +25,6 @@ pub const FIRST_TIMESTAMP_OFFSET: usize = 16;
 pub const TEXT_OFFSET: usize = 24;
 /// Records begin at multiples of this many bytes.
 pub const ALIGNMENT: usize = 8;
-/// Default length of the log in `cnc.dat`, in bytes.
-pub(crate) const LENGTH_DEFAULT: usize = 4 * 1024 * 1024;
 
 /// A distinct error. If the error occurs again, only the number of observations and the time of the
 /// last observation change.

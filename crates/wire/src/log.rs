@@ -76,20 +76,6 @@ pub(crate) const UNTETHERED_WINDOW_LIMIT_TIMEOUT_OFFSET: usize = 472;
 pub(crate) const UNTETHERED_RESTING_TIMEOUT_OFFSET: usize = 480;
 /// Offset of the group flag (`u8`). [`LogSwitches`] describes this flag and the next seven.
 pub(crate) const GROUP_OFFSET: usize = 488;
-/// Offset of the response flag (`u8`).
-pub(crate) const IS_RESPONSE_OFFSET: usize = 489;
-/// Offset of the rejoin flag (`u8`).
-pub(crate) const REJOIN_OFFSET: usize = 490;
-/// Offset of the reliable flag (`u8`).
-pub(crate) const RELIABLE_OFFSET: usize = 491;
-/// Offset of the sparse flag (`u8`).
-pub(crate) const SPARSE_OFFSET: usize = 492;
-/// Offset of the flag for signalling the end of the stream (`u8`).
-pub(crate) const SIGNAL_EOS_OFFSET: usize = 493;
-/// Offset of the flag for spies that count as connections (`u8`).
-pub(crate) const SPIES_SIMULATE_CONNECTION_OFFSET: usize = 494;
-/// Offset of the tether flag (`u8`).
-pub(crate) const TETHER_OFFSET: usize = 495;
 /// Offset of the revoked flag (`u8`), stored with release ordering while the log is in use.
 pub const IS_PUBLICATION_REVOKED_OFFSET: usize = 496;
 /// Offset of the kind of log (`u8`), see [`LogKind`].

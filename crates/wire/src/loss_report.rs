@@ -15,8 +15,6 @@ use crate::position::{SessionId, StreamId};
 
 /// Name of the file in the driver's directory.
 pub const FILE_NAME: &str = "loss-report.dat";
-/// Default length of the file, in bytes.
-pub(crate) const LENGTH_DEFAULT: usize = 1024 * 1024;
 /// Offset of the number of observations (`i64`).
 pub const OBSERVATION_COUNT_OFFSET: usize = 0;
 /// Offset of the number of lost bytes (`i64`).

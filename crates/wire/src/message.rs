@@ -162,6 +162,7 @@ pub const fn offset(fields: &[(&str, u16)], field: &str) -> usize {
     }
 }
 
+/// The offset of a field in a block with these fields; `None` if there is no such field.
 pub const fn find_offset(fields: &[(&str, u16)], field: &str) -> Option<usize> {
     let mut offset = 0;
     let mut index = 0;

@@ -51,8 +51,6 @@ pub mod to_driver {
     pub const CONSUMER_HEARTBEAT_OFFSET: usize = 640;
     /// Value of the heartbeat after the driver has shut down in an orderly way.
     pub const HEARTBEAT_CLOSED: i64 = -1;
-    /// Default length of the buffer, trailer included.
-    pub(crate) const LENGTH_DEFAULT: usize = 1024 * 1024 + TRAILER_LENGTH;
 }
 
 /// The one-to-many broadcast from the driver to clients.
@@ -67,8 +65,6 @@ pub mod to_clients {
     /// Position at which the last complete record begins (`i64`). A new client begins to read
     /// there.
     pub const LATEST_OFFSET: usize = 16;
-    /// Default length of the buffer, trailer included.
-    pub(crate) const LENGTH_DEFAULT: usize = 1024 * 1024 + TRAILER_LENGTH;
 }
 
 /// The capacity of a buffer of `length` bytes with a trailer of `trailer` bytes.
@@ -90,8 +86,8 @@ mod tests {
 
     #[test]
     fn a_capacity_is_a_power_of_two_without_the_trailer() {
-        assert_eq!(capacity(to_driver::LENGTH_DEFAULT, to_driver::TRAILER_LENGTH), Some(1 << 20));
-        assert_eq!(capacity(to_clients::LENGTH_DEFAULT, to_clients::TRAILER_LENGTH), Some(1 << 20));
+        assert_eq!(capacity((1 << 20) + 768, to_driver::TRAILER_LENGTH), Some(1 << 20));
+        assert_eq!(capacity((1 << 20) + 128, to_clients::TRAILER_LENGTH), Some(1 << 20));
         assert_eq!(capacity(1 << 20, to_driver::TRAILER_LENGTH), None);
         assert_eq!(capacity(100, to_clients::TRAILER_LENGTH), None);
         assert_eq!(capacity(132, to_clients::TRAILER_LENGTH), None);

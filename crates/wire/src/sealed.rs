@@ -13,6 +13,8 @@
 //! Each side chooses an index for a session. A hello has the index of its sender, a cookie and a
 //! refusal repeat that of the datagram they answer, and the others have that of their receiver.
 
+#![allow(missing_docs)] // The table above explains the names.
+
 use core::ops::Range;
 
 use crate::frame::{FrameType, VERSION};

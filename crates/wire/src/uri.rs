@@ -12,8 +12,8 @@ mod values;
 pub use address::{HostPort, Interface};
 pub use flow::FlowControl;
 pub use values::{
-    ControlMode, Group, InitialPosition, ResponseCorrelation, SessionIdParameter, Tags,
-    TimestampOffset, parse_duration_ns, parse_size,
+    ControlMode, Group, InitialPosition, SessionIdParameter, Tags, TimestampOffset,
+    parse_duration_ns, parse_size,
 };
 
 use alloc::string::{String, ToString};
@@ -63,50 +63,27 @@ pub mod key {
     pub const SPARSE: &str = "sparse";
     /// Whether the driver tells the receivers when a publication is closed.
     pub const EOS: &str = "eos";
-    /// Whether a slow subscriber holds back the publisher.
-    pub(crate) const TETHER: &str = "tether";
     /// Whether a subscription joins a stream again after its image has ended.
     pub const REJOIN: &str = "rejoin";
     /// Whether the stream has a group of receivers: see [`Group`](super::Group).
     pub const GROUP: &str = "group";
-    /// Tag of a receiver. With `tagged` flow control, only receivers with the right tag limit the
-    /// sender.
-    pub(crate) const GROUP_TAG: &str = "gtag";
     /// Flow control of a publication: see [`FlowControl`](super::FlowControl).
     pub(crate) const FLOW_CONTROL: &str = "fc";
-    /// Congestion control of a subscription: `static` or `cubic`.
-    pub(crate) const CONGESTION_CONTROL: &str = "cc";
     /// Whether a publication counts as connected when only spies subscribe to it.
     pub const SPIES_SIMULATE_CONNECTION: &str = "ssc";
-    /// Length of the socket's send buffer, in bytes.
-    pub(crate) const SOCKET_SNDBUF: &str = "so-sndbuf";
     /// Length of the socket's receive buffer, in bytes.
     pub const SOCKET_RCVBUF: &str = "so-rcvbuf";
     /// Receiver window: how far a sender may be ahead of a receiver, in bytes.
     pub const RECEIVER_WINDOW: &str = "rcv-wnd";
-    /// Publication window: how far a publisher may be ahead of its consumers, in bytes.
-    pub(crate) const PUBLICATION_WINDOW: &str = "pub-wnd";
-    /// How long a receiver waits before it sends the first NAK for a gap.
-    pub(crate) const NAK_DELAY: &str = "nak-delay";
     /// How many ranges a publication retransmits at a time.
     pub(crate) const MAX_RESEND: &str = "max-resend";
-    /// How long an untethered subscriber may be too far behind before its image is unavailable. For
-    /// the phases of untethered subscribers, see docs/internals/log-buffer.md.
-    pub(crate) const UNTETHERED_WINDOW_LIMIT_TIMEOUT: &str = "untethered-window-limit-timeout";
-    /// How long the position of an untethered subscriber still counts after its image became
-    /// unavailable.
-    pub(crate) const UNTETHERED_LINGER_TIMEOUT: &str = "untethered-linger-timeout";
-    /// How long an untethered subscriber rests before it joins the stream again. During this time,
-    /// its position does not count.
-    pub(crate) const UNTETHERED_RESTING_TIMEOUT: &str = "untethered-resting-timeout";
     /// Name by which people recognise the channel.
     pub const ALIAS: &str = "alias";
     /// Tag of the channel, and tag of the publication or subscription: see [`Tags`](super::Tags).
     pub const TAGS: &str = "tags";
     /// Endpoint for responses. The driver ignores it.
     pub const RESPONSE_ENDPOINT: &str = "response-endpoint";
-    /// Links a publication to its response channel: see
-    /// [`ResponseCorrelation`](super::ResponseCorrelation).
+    /// Links a publication to its response channel: a correlation id, or `prototype`.
     pub const RESPONSE_CORRELATION_ID: &str = "response-correlation-id";
     /// Stream id. The driver refuses a publication that is requested with another stream id.
     pub(crate) const STREAM_ID: &str = "stream-id";
@@ -119,8 +96,6 @@ pub mod key {
     pub const CHANNEL_SEND_TIMESTAMP_OFFSET: &str = "channel-snd-ts-offset";
     /// Type of service (IPv4) or traffic class (IPv6) of the channel's datagrams.
     pub const SOCKET_TOS: &str = "so-tos";
-    /// Whether to use Aeron Transport Security, a commercial extension of Aeron.
-    pub(crate) const ATS: &str = "ats";
     /// Whether the log has memory only for the data in flight. Only Coracle's driver reads this key
     /// and the next four: see docs/internals/client-transport.md.
     pub const ELASTIC: &str = "elastic";

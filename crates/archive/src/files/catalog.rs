@@ -373,7 +373,11 @@ impl Catalog {
     /// The id of the newest recording with at least the id `min_id` for which `is_match` returns
     /// true.
     #[must_use]
-    pub(crate) fn find_last(&self, min_id: i64, is_match: impl Fn(&Recording) -> bool) -> Option<i64> {
+    pub(crate) fn find_last(
+        &self,
+        min_id: i64,
+        is_match: impl Fn(&Recording) -> bool,
+    ) -> Option<i64> {
         let mut recordings = self.entries.range(min_id..).rev();
         recordings.find(|(_, entry)| is_match(&entry.recording)).map(|(id, _)| *id)
     }

@@ -4,7 +4,7 @@
 //! module through [`Feature`]. To add one, add its module and its line below. Features do not call
 //! each other: what one needs from another is in [`Facts`](crate::member::Facts).
 
-pub mod backup_server;
+pub(crate) mod backup_server;
 pub mod clocks;
 mod diagnosis;
 pub mod disk_space;

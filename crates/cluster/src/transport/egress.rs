@@ -1,7 +1,7 @@
 //! Sends the messages of the consensus module to clients. Services send their messages directly, on
 //! the same streams.
 
-pub mod codec;
+pub(crate) mod codec;
 mod notice;
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ enum SessionPublication {
 /// The publications to clients, one for each session. The leader's services add publications with
 /// the same channel and stream id, so that the driver creates only one stream for module and
 /// services.
-pub struct Egress {
+pub(crate) struct Egress {
     handle: Handle,
     announcement: Announcement,
     publications: BTreeMap<ClusterSessionId, SessionPublication>,
@@ -45,7 +45,7 @@ impl Egress {
     /// Creates an egress without sessions. `announcement` has the member's id, the ingress
     /// endpoints and the heartbeat timeout, which some messages to clients contain.
     #[must_use]
-    pub const fn new(handle: Handle, announcement: Announcement) -> Self {
+    pub(crate) const fn new(handle: Handle, announcement: Announcement) -> Self {
         let publications = BTreeMap::new();
         Self { handle, announcement, publications, has_connecting: false, buffer: Vec::new() }
     }
@@ -63,7 +63,7 @@ impl Egress {
     }
 
     /// Performs [`ClientAction::Connect`]: requests the publication of a session.
-    pub fn connect(&mut self, session: ClusterSessionId, channel: &str, stream_id: i32) {
+    pub(crate) fn connect(&mut self, session: ClusterSessionId, channel: &str, stream_id: i32) {
         let pending = self.handle.add_publication(channel, StreamId(stream_id));
         let request = Box::new((channel.to_string(), StreamId(stream_id)));
         self.publications.insert(session, SessionPublication::Requested(pending, request));
@@ -71,12 +71,12 @@ impl Egress {
     }
 
     /// Performs [`ClientAction::Disconnect`]: closes the publication of a session.
-    pub fn disconnect(&mut self, session: ClusterSessionId) {
+    pub(crate) fn disconnect(&mut self, session: ClusterSessionId) {
         self.publications.remove(&session);
     }
 
     /// Reports a client as connected or unreachable, once for each requested publication.
-    pub fn advance(&mut self, mut on_input: impl FnMut(ClientInput)) {
+    pub(crate) fn advance(&mut self, mut on_input: impl FnMut(ClientInput)) {
         if !std::mem::take(&mut self.has_connecting) {
             return;
         }
@@ -113,7 +113,7 @@ impl Egress {
     ///
     /// # Errors
     /// A field is too long to be encoded: the message can never be sent.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         session: ClusterSessionId,
         action: &ClientAction,

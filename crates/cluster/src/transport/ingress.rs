@@ -5,7 +5,7 @@
 //! disconnects the publications of the clients. So each client notices that its last messages may
 //! be lost, and connects again once there is a leader.
 
-pub mod codec;
+pub(crate) mod codec;
 mod turn;
 
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ const IPC: &str = "aeron:ipc";
 
 /// An error that goes to the error log and does not stop the member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StreamError {
+pub(crate) enum StreamError {
     /// A subscription could not be added.
     #[error("cannot receive from clients on {channel}: {cause}")]
     Refused {
@@ -57,7 +57,7 @@ pub enum StreamError {
 
 /// The result of handling a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IngressOutcome {
+pub(crate) enum IngressOutcome {
     /// The message was handled or dropped.
     Done,
     /// The message was handled, and belongs to this session.
@@ -93,7 +93,7 @@ struct ClientImage {
 }
 
 /// Receives the messages of clients. Never blocks.
-pub struct Ingress {
+pub(crate) struct Ingress {
     handle: Handle,
     stream_id: StreamId,
     channel: String,
@@ -114,7 +114,7 @@ pub struct Ingress {
 impl Ingress {
     /// Creates an ingress without subscriptions: see [`Ingress::open`].
     #[must_use]
-    pub fn new(handle: &Handle, settings: &Settings, config: &ChannelsConfig) -> Self {
+    pub(crate) fn new(handle: &Handle, settings: &Settings, config: &ChannelsConfig) -> Self {
         let channel = channels::ingress_subscription(&settings.ingress, &settings.own);
         let channel =
             if config.has_elastic_clients { channel.with(key::ELASTIC, true) } else { channel };
@@ -133,7 +133,7 @@ impl Ingress {
 
     /// Whether the subscriptions are open, or requested from the driver.
     #[must_use]
-    pub const fn is_open(&self) -> bool {
+    pub(crate) const fn is_open(&self) -> bool {
         !self.streams.is_empty()
     }
 
@@ -145,7 +145,7 @@ impl Ingress {
     /// Opens the subscriptions, once this member's election is complete. A follower receives on its
     /// own endpoint, to redirect clients to the leader. If all members share one endpoint, only the
     /// leader receives there. The leader also receives by IPC if that is allowed.
-    pub fn open(&mut self, is_leader: bool) {
+    pub(crate) fn open(&mut self, is_leader: bool) {
         if self.is_open() {
             return;
         }
@@ -164,7 +164,7 @@ impl Ingress {
     }
 
     /// Closes all subscriptions. The sessions stay open, and the clients connect to the new leader.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.streams.clear();
         self.links.clear();
         self.replacement_ids.clear();
@@ -175,7 +175,7 @@ impl Ingress {
     ///
     /// Returns the time of the next request for a refused subscription, or [`Nanos::MAX`] if there
     /// is none. The result does not include subscriptions that were refused during this call.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         now: Now,
         mut on_input: impl FnMut(ClientInput),
@@ -216,7 +216,7 @@ impl Ingress {
 
     /// Passes the messages of clients to `handler`. Returns the number of fragments read, at most
     /// `limit` per stream.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         limit: usize,
         handler: &mut impl IngressHandler,
@@ -282,13 +282,13 @@ impl Ingress {
     /// Address of the client whose publication has this session id. Searches one subscription after
     /// the other, and the newest images first.
     #[must_use]
-    pub fn address(&self, session_id: SessionId) -> Option<&str> {
+    pub(crate) fn address(&self, session_id: SessionId) -> Option<&str> {
         let mut sources = self.streams.iter().flat_map(|stream| stream.images.iter().rev());
         sources.find(|source| source.session_id == session_id).map(|source| &*source.address)
     }
 
     /// Removes the link of a session whose client is disconnected.
-    pub fn forget(&mut self, session: ClusterSessionId) {
+    pub(crate) fn forget(&mut self, session: ClusterSessionId) {
         self.links.remove(&session);
         self.replacement_ids.remove(&session);
     }
@@ -302,7 +302,7 @@ impl Ingress {
 }
 
 /// Handles the messages of clients.
-pub trait IngressHandler {
+pub(crate) trait IngressHandler {
     /// If the driver has a key, precedes the messages of each image.
     fn begin_image(&mut self, _sender: Option<&Identity>) {}
 

@@ -1,12 +1,12 @@
 //! The streams between a member and the other members, its clients and its services.
 
 pub mod authentication;
-pub mod egress;
-pub mod ingress;
+pub(crate) mod egress;
+pub(crate) mod ingress;
 pub mod peers;
 pub(crate) mod room;
-pub mod services;
-pub mod session_counters;
+pub(crate) mod services;
+pub(crate) mod session_counters;
 
 /// Tells the sender of an image why it is refused, and drops what it has sent.
 #[cold]

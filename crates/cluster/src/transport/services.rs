@@ -1,7 +1,7 @@
 //! Exchanges messages with the services of this member, through one publication to all of them and
 //! one subscription for messages of services and tools.
 
-pub mod codec;
+pub(crate) mod codec;
 pub(crate) mod containers;
 pub(crate) mod files;
 pub(crate) mod tables;
@@ -41,7 +41,7 @@ const WATCH_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// Errors of the streams between module and services.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ServicesError {
+pub(crate) enum ServicesError {
     /// A message that cannot be decoded.
     #[error("invalid message from a service: {0}")]
     Undecodable(#[from] DecodeError),
@@ -56,7 +56,7 @@ pub enum ServicesError {
 
 /// A request of a tool for the list of members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MembersQuery {
+pub(crate) struct MembersQuery {
     /// Id of the request, which the answer contains too.
     pub correlation_id: i64,
     /// Whether the answer contains the log position that each member last reported in an election.
@@ -64,7 +64,7 @@ pub struct MembersQuery {
 }
 
 /// The publication and the subscription while the driver creates them.
-pub struct PendingServices {
+pub(crate) struct PendingServices {
     publication: Pending<Publication>,
     subscription: Pending<Subscription>,
     /// The streams that the driver has created so far.
@@ -74,7 +74,7 @@ pub struct PendingServices {
 impl PendingServices {
     /// Requests both streams from the driver.
     #[must_use]
-    pub fn ask(handle: &Handle, config: &ChannelsConfig) -> Self {
+    pub(crate) fn ask(handle: &Handle, config: &ChannelsConfig) -> Self {
         let channel = &config.control_channel;
         let stream = StreamId(config.service_stream_id);
         let publication = handle.add_publication(channel, stream);
@@ -87,7 +87,7 @@ impl PendingServices {
     ///
     /// # Errors
     /// A stream could not be added, or the client has ended.
-    pub fn poll(&mut self, handle: &Handle) -> Result<Option<Services>, AddError> {
+    pub(crate) fn poll(&mut self, handle: &Handle) -> Result<Option<Services>, AddError> {
         if self.created.0.is_none() {
             self.created.0 = self.publication.poll()?;
         }
@@ -114,7 +114,7 @@ struct Container {
 }
 
 /// Sends and receives the messages between module and services. Never blocks.
-pub struct Services {
+pub(crate) struct Services {
     handle: Handle,
     publication: Publication,
     subscription: Subscription,
@@ -170,7 +170,7 @@ impl Services {
     /// Passes the messages of services to `on_input`. Stops after an acknowledgement, so that the
     /// module performs the resulting actions before it reads the next message. Stores requests of
     /// tools for [`Services::answer`]. Returns the number of fragments read.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         mut on_input: impl FnMut(ServiceInput<'_>),
         mut on_error: impl FnMut(ServicesError),
@@ -264,7 +264,7 @@ impl Services {
 
     /// Reports each container that has died: the heartbeat counter of its client is gone. Returns
     /// the time at which the next call is due; [`Nanos::MAX`] while there is no container.
-    pub fn watch(&mut self, now: Now, mut on_input: impl FnMut(ServiceInput<'_>)) -> Nanos {
+    pub(crate) fn watch(&mut self, now: Now, mut on_input: impl FnMut(ServiceInput<'_>)) -> Nanos {
         if self.containers.is_empty() {
             return Nanos::MAX;
         }
@@ -295,7 +295,7 @@ impl Services {
     /// # Errors
     /// See [`ServicesError`]. After an error the module must end, because its services would wait
     /// forever.
-    pub fn perform(
+    pub(crate) fn perform(
         &mut self,
         action: &ServiceAction,
         log: LogSource<'_>,
@@ -314,7 +314,7 @@ impl Services {
     ///
     /// # Errors
     /// See [`ServicesError`].
-    pub fn answer(
+    pub(crate) fn answer(
         &mut self,
         core: &Consensus,
         members: &[ClusterMember],

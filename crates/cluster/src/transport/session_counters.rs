@@ -12,7 +12,7 @@ use crate::member::counters::SESSION_TYPE;
 
 /// Name and address of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Origin {
+pub(crate) struct Origin {
     /// `name=... version=... commit=...`, as the client sent it.
     pub client_info: String,
     /// Address from which the client sends: the source identity of its ingress image.
@@ -35,7 +35,7 @@ enum Entry {
 }
 
 /// The counters of all sessions.
-pub struct SessionCounters {
+pub(crate) struct SessionCounters {
     handle: Handle,
     cluster_id: i32,
     entries: BTreeMap<ClusterSessionId, Entry>,
@@ -46,12 +46,12 @@ pub struct SessionCounters {
 impl SessionCounters {
     /// Creates the set without counters.
     #[must_use]
-    pub const fn new(handle: Handle, cluster_id: i32) -> Self {
+    pub(crate) const fn new(handle: Handle, cluster_id: i32) -> Self {
         Self { handle, cluster_id, entries: BTreeMap::new(), has_requested: false }
     }
 
     /// Called when a client has requested this session: stores the label of its counter.
-    pub fn describe(&mut self, session: ClusterSessionId, origin: &Origin) {
+    pub(crate) fn describe(&mut self, session: ClusterSessionId, origin: &Origin) {
         let label = label(self.cluster_id, &origin.to_string());
         self.entries.insert(session, Entry::Labelled(label));
     }
@@ -59,7 +59,7 @@ impl SessionCounters {
     /// Called when the publication to a client is added. If the session was opened before this
     /// member became leader, the name and address of the client are not known. Then the label has
     /// the response channel instead.
-    pub fn connect(&mut self, session: ClusterSessionId, channel: &str) {
+    pub(crate) fn connect(&mut self, session: ClusterSessionId, channel: &str) {
         let cluster_id = self.cluster_id;
         let default_entry = || Entry::Labelled(label(cluster_id, channel));
         // A negative id belongs to a client without a session, such as one that is redirected.
@@ -69,7 +69,7 @@ impl SessionCounters {
     }
 
     /// Called when the client is connected: requests the counter.
-    pub fn on_connected(&mut self, session: ClusterSessionId) {
+    pub(crate) fn on_connected(&mut self, session: ClusterSessionId) {
         let Some(entry) = self.entries.get_mut(&session) else { return };
         if let Entry::Labelled(label) = entry {
             let key = [&self.cluster_id.to_le_bytes()[..], &session.0.to_le_bytes()].concat();
@@ -80,12 +80,12 @@ impl SessionCounters {
     }
 
     /// Called when the session has ended, or an election begins: removes the counter.
-    pub fn close(&mut self, session: ClusterSessionId) {
+    pub(crate) fn close(&mut self, session: ClusterSessionId) {
         self.entries.remove(&session);
     }
 
     /// Receives the counters that the driver has created.
-    pub fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         if !std::mem::take(&mut self.has_requested) {
             return;
         }
@@ -93,13 +93,6 @@ impl SessionCounters {
             let Entry::Requested(counter) = entry else { continue };
             self.has_requested |= counter.is_pending() && counter.poll().is_none();
         }
-    }
-
-    /// Number of sessions that have a counter.
-    #[must_use]
-    pub fn shown(&self) -> usize {
-        let is_open = |it: &OptionalCounter| it.counter().is_some_and(|it| !it.is_closed());
-        self.entries.values().filter(|it| matches!(it, Entry::Requested(it) if is_open(it))).count()
     }
 }
 

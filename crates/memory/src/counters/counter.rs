@@ -49,16 +49,6 @@ impl Counter {
         self.record.compare_exchange_i64(VALUE_OFFSET, current, new)
     }
 
-    /// Stores the value if it is larger than the present one. Returns whether it was larger.
-    #[inline]
-    pub(crate) fn propose_max(&mut self, value: i64) -> bool {
-        let is_larger = value > self.get();
-        if is_larger {
-            self.set_release(value);
-        }
-        is_larger
-    }
-
     /// Adds to the value and returns the previous one.
     ///
     /// This needs no atomic fetch-and-add, because there is no other writer.

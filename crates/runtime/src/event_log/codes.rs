@@ -114,7 +114,8 @@ pub mod driver {
     }
 
     /// The events that occur for each frame that is sent or received. Coracle does not log them.
-    pub(crate) const OF_FRAMES: [EventCode; 5] = [FRAME_IN, FRAME_OUT, NAK_SENT, RESEND, NAK_RECEIVED];
+    pub(crate) const OF_FRAMES: [EventCode; 5] =
+        [FRAME_IN, FRAME_OUT, NAK_SENT, RESEND, NAK_RECEIVED];
 }
 
 /// Events of the archive.

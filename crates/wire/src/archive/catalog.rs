@@ -31,23 +31,9 @@ pub const NEXT_RECORDING_ID_OFFSET: usize = offset(CatalogHeader::FIELDS, "next_
 pub const LENGTH_OFFSET: usize = offset(DescriptorHeader::FIELDS, "length");
 /// Offset of the state in a frame.
 pub const STATE_OFFSET: usize = offset(DescriptorHeader::FIELDS, "state");
-/// Offset of the checksum in a frame. The checksum covers the bytes after the header.
-pub(crate) const CHECKSUM_OFFSET: usize = offset(DescriptorHeader::FIELDS, "checksum");
-/// Offset of the control session id in a frame. The field has the id from the request that last
-/// extended the recording; 0 if there was none.
-pub(crate) const CONTROL_SESSION_ID_OFFSET: usize = offset_in_frame("control_session_id");
-/// Offset of the correlation id in a frame. The field has the id from the request that last
-/// extended the recording; 0 if there was none.
-pub(crate) const CORRELATION_ID_OFFSET: usize = offset_in_frame("correlation_id");
 /// Offset of the recording id in a frame. An archive that lists recordings sends the bytes from
 /// here on unchanged.
 pub const RECORDING_ID_OFFSET: usize = offset_in_frame("recording_id");
-/// Offset of the stop time in a frame.
-pub(crate) const STOP_TIMESTAMP_OFFSET: usize = offset_in_frame("stop_timestamp");
-/// Offset of the start position in a frame.
-pub(crate) const START_POSITION_OFFSET: usize = offset_in_frame("start_position");
-/// Offset of the stop position in a frame.
-pub(crate) const STOP_POSITION_OFFSET: usize = offset_in_frame("stop_position");
 /// Offset of the session id in a frame.
 pub const SESSION_ID_OFFSET: usize = offset_in_frame("session_id");
 
@@ -242,15 +228,8 @@ mod tests {
 
     #[test]
     fn fields_changed_in_place_have_the_declared_offsets() {
-        let file = aeron_catalog();
-        let i64_at =
-            |offset: usize| i64::from_le_bytes(file[32 + offset..][..8].try_into().unwrap());
-        assert_eq!((i64_at(START_POSITION_OFFSET), START_POSITION_OFFSET), (69_632, 72));
-        assert_eq!((i64_at(STOP_POSITION_OFFSET), STOP_POSITION_OFFSET), (-1, 80));
-        assert_eq!((i64_at(STOP_TIMESTAMP_OFFSET), STOP_TIMESTAMP_OFFSET), (-1, 64));
-        assert_eq!((CONTROL_SESSION_ID_OFFSET, CORRELATION_ID_OFFSET), (32, 40));
         assert_eq!((RECORDING_ID_OFFSET, SESSION_ID_OFFSET), (48, 104));
-        assert_eq!((LENGTH_OFFSET, STATE_OFFSET, CHECKSUM_OFFSET), (0, 4, 8));
+        assert_eq!((LENGTH_OFFSET, STATE_OFFSET), (0, 4));
         assert_eq!(NEXT_RECORDING_ID_OFFSET, 8);
     }
 

@@ -18,8 +18,6 @@ use core::fmt;
 
 /// Extension of segment files.
 pub const EXTENSION: &str = ".rec";
-/// Older archives rename a segment file to this extension before they delete the file.
-pub(crate) const DELETED_EXTENSION: &str = ".rec.del";
 
 /// Name of a segment file. `Display` prints it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -162,12 +162,6 @@ impl SystemCounter {
         self as i32
     }
 
-    /// The system counter with this counter id; `None` if the id belongs to another counter.
-    #[must_use]
-    pub(crate) fn from_id(id: i32) -> Option<Self> {
-        Self::ALL.get(usize::try_from(id).ok()?).copied()
-    }
-
     /// The beginning of the label. Drivers may append `: ` and their version (ids 15 and 34), the
     /// name of the resolver (25), or a threading mode or threshold (26 to 31 and 33).
     #[must_use]
@@ -235,9 +229,6 @@ mod tests {
     fn ids_count_up_from_zero() {
         for (id, counter) in (0..).zip(SystemCounter::ALL) {
             assert_eq!(counter.id(), id);
-            assert_eq!(SystemCounter::from_id(id), Some(counter));
         }
-        assert_eq!(SystemCounter::from_id(46), None);
-        assert_eq!(SystemCounter::from_id(-1), None);
     }
 }

@@ -13,11 +13,13 @@ use super::CounterTypeId;
 /// A row of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CounterRow {
+    /// The type id in the counter's record.
     pub type_id: CounterTypeId,
     /// The beginning of the label.
     pub label: &'static str,
     /// Name without the prefix `coracle_`, or empty. With `_seconds`, the counter has nanoseconds.
     pub metric: &'static str,
+    /// The text in docs/reference/counters.md.
     pub meaning: &'static str,
 }
 
@@ -28,13 +30,14 @@ macro_rules! counters {
     ($vis:vis const $section:ident;
      $($(#[doc = $doc:literal])+ $name:ident = $id:expr, $label:literal $(=> $metric:literal)?;)+
     ) => {
-        $($vis const $name: &$crate::counters::table::CounterRow =
+        $($(#[doc = $doc])+ $vis const $name: &$crate::counters::table::CounterRow =
             &$crate::counters::table::CounterRow {
                 type_id: $crate::counters::CounterTypeId($id),
                 label: $label,
                 metric: concat!($($metric)?),
                 meaning: concat!($($doc),+).trim_ascii(),
             };)+
+        /// All rows of this section.
         $vis const $section: &[&$crate::counters::table::CounterRow] = &[$($name),+];
     };
 }

@@ -145,8 +145,6 @@ fn parameters_with_keywords_are_parsed() {
     assert_eq!(uri("aeron:udp?group=infer").group(), Ok(Group::Infer));
     assert_eq!(uri("aeron:udp?group=true").group(), Ok(Group::Is(true)));
     assert!(uri("aeron:udp?group=perhaps").group().is_err());
-    let response = uri("aeron:udp?response-correlation-id=prototype").response_correlation();
-    assert_eq!(response, Ok(Some(ResponseCorrelation::Prototype)));
     let offset = uri("aeron:udp?channel-rcv-ts-offset=reserved");
     let offset = offset.timestamp_offset(key::CHANNEL_RECEIVE_TIMESTAMP_OFFSET);
     assert_eq!(offset, Ok(Some(TimestampOffset::ReservedValue)));

@@ -69,17 +69,6 @@ pub enum Group {
     Is(bool),
 }
 
-/// Value of `response-correlation-id`, which links a publication to a response channel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResponseCorrelation {
-    /// For a publication of requests, the subscription that receives the responses. For a
-    /// publication of responses, the image with the requests.
-    Id(i64),
-    /// `prototype`: the publication is not linked to an image. It only reserves the local port for
-    /// later publications of responses.
-    Prototype,
-}
-
 /// Where the driver writes a time stamp into a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampOffset {
@@ -299,19 +288,6 @@ impl ChannelUri {
                 _ => text.parse().ok().map(Group::Is),
             })?;
         Ok(group.unwrap_or_default())
-    }
-
-    /// The link of a publication to a response channel, if given.
-    ///
-    /// # Errors
-    /// The value is neither a number nor `prototype`.
-    pub(crate) fn response_correlation(&self) -> Result<Option<ResponseCorrelation>, UriError> {
-        self.parse_parameter(key::RESPONSE_CORRELATION_ID, "a 64-bit number or prototype", |text| {
-            Some(match text {
-                "prototype" => ResponseCorrelation::Prototype,
-                _ => ResponseCorrelation::Id(text.parse().ok()?),
-            })
-        })
     }
 
     /// Where the driver writes a time stamp, if given. `key` is one of the three `*-ts-offset`

@@ -22,8 +22,8 @@ use runtime::{Nanos, Now};
 use wire::cluster::egress::EventCode;
 use wire::position::Position;
 
-pub use crate::transport::peers::request;
-pub use reply::MemberStatus;
+pub(crate) use crate::transport::peers::request;
+pub(crate) use reply::MemberStatus;
 
 use crate::files::identity::{QUERY_VERSION, report};
 use crate::transport::authentication::Authenticator;
@@ -38,7 +38,7 @@ const SEND_ATTEMPTS: usize = 3;
 
 /// The requests of backups and standbys that have no reply yet. Never blocks.
 #[derive(Default)]
-pub struct Backups {
+pub(crate) struct Backups {
     requesters: Vec<Requester>,
     files: files::FileSessions,
     /// Number of sessions since the start. Session `n` has the id `-n`, so that the authenticator
@@ -82,25 +82,19 @@ enum Progress {
 impl Backups {
     /// Whether no request waits for its reply.
     #[must_use]
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.requesters.is_empty()
     }
 
-    /// Drops all requests. Call this when this member cannot answer them, as during an election:
-    /// the senders then ask another member.
-    pub fn clear(&mut self) {
-        self.requesters.clear();
-    }
-
-    /// Like [`Backups::clear`], but keeps the requests of other members that want to copy a
-    /// snapshot.
+    /// Drops the requests that this member cannot answer during an election: their senders then
+    /// ask another member. Keeps those of other members that want to copy a snapshot.
     pub(crate) fn retain_member_requests(&mut self) {
         self.requesters.retain(|requester| requester.is_member);
     }
 
     /// Handles a message of a backup or a standby. Its sender must receive the reply, or answer a
     /// challenge, within `timeout`.
-    pub fn receive(
+    pub(crate) fn receive(
         &mut self,
         message: FromBackup,
         handle: &Handle,
@@ -133,7 +127,7 @@ impl Backups {
 
     /// Sends the replies that are due. Passes messages for the error log to `on_warning`. Returns
     /// the number of requests that are over.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         member: &MemberStatus<'_>,
         authenticator: &mut dyn Authenticator,

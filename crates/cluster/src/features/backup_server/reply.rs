@@ -19,7 +19,7 @@ use crate::options::members::{self, ClusterMember};
 const MODULE_SERVICE_ID: i32 = -1;
 
 /// The information about this member that is needed to encode a reply.
-pub struct MemberStatus<'a> {
+pub(crate) struct MemberStatus<'a> {
     /// Id of this member.
     pub member_id: MemberId,
     /// The leader, or -1.

@@ -12,7 +12,7 @@ use wire::cluster::ingress::AdminRequestType;
 
 /// Values in messages to clients that the core (crate `consensus`) does not provide.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announcement {
+pub(crate) struct Announcement {
     /// Id of this member.
     pub member_id: i32,
     /// `id=host:port,...` of all members.
@@ -30,7 +30,7 @@ pub struct Announcement {
 ///
 /// # Errors
 /// A field is too long.
-pub fn encode(
+pub(crate) fn encode(
     session: ClusterSessionId,
     action: &ClientAction,
     announcement: &Announcement,

@@ -6,7 +6,7 @@ use wire::cluster::ingress::{Ingress as Wire, SessionMessageHeader};
 
 /// One message of an ingress stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FromClient<'a> {
+pub(crate) enum FromClient<'a> {
     /// A session message: if [`consensus::Consensus::admit`] accepts it, it is appended to the log.
     Message {
         /// The leadership term that the client knows. It may be outdated.
@@ -30,7 +30,7 @@ pub enum FromClient<'a> {
 
 /// Why a message of a client is skipped. The error is recorded in the error log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum IngressError {
+pub(crate) enum IngressError {
     /// A message that cannot be decoded.
     #[error("invalid ingress message from a client: {0}")]
     Undecodable(#[from] DecodeError),
@@ -43,7 +43,7 @@ pub enum IngressError {
 ///
 /// # Errors
 /// See [`IngressError`].
-pub fn decode(message: &[u8]) -> Result<Option<FromClient<'_>>, IngressError> {
+pub(crate) fn decode(message: &[u8]) -> Result<Option<FromClient<'_>>, IngressError> {
     let Some(decoded) = Wire::decode(message)? else { return Ok(None) };
     let request = match decoded {
         Wire::SessionMessageHeader(m) => {

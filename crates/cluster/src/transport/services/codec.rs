@@ -19,7 +19,7 @@ use crate::options::members::{self, ClusterMember};
 
 /// One message of the stream from services and tools to the module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FromService<'a> {
+pub(crate) enum FromService<'a> {
     /// An input for the core.
     Input(ServiceInput<'a>),
     /// A tool requests the list of members.
@@ -38,7 +38,10 @@ pub enum FromService<'a> {
 ///
 /// # Errors
 /// The message has another schema, or is too short.
-pub fn decode(message: &[u8], reserved_value: i64) -> Result<Option<FromService<'_>>, DecodeError> {
+pub(crate) fn decode(
+    message: &[u8],
+    reserved_value: i64,
+) -> Result<Option<FromService<'_>>, DecodeError> {
     let Some(decoded) = ToModule::decode(message)? else { return Ok(None) };
     let input = match decoded {
         ToModule::SessionMessageHeader(m) => {
@@ -78,7 +81,7 @@ pub fn decode(message: &[u8], reserved_value: i64) -> Result<Option<FromService<
 
 /// Fields of a `JoinLog` message that the core does not provide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogSource<'a> {
+pub(crate) struct LogSource<'a> {
     /// Id of this member.
     pub member_id: i32,
     /// Channel on which services join the log: that of a replay, of the leader's publication (as a
@@ -93,7 +96,7 @@ pub struct LogSource<'a> {
 ///
 /// # Errors
 /// The channel is too long.
-pub fn encode(
+pub(crate) fn encode(
     action: &ServiceAction,
     log: LogSource<'_>,
     snapshot_rate: i64,
@@ -131,7 +134,7 @@ pub fn encode(
 ///
 /// # Errors
 /// An endpoint is too long.
-pub fn encode_members(
+pub(crate) fn encode_members(
     query: &MembersQuery,
     core: &Consensus,
     members: &[ClusterMember],
