@@ -17,7 +17,6 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 use cluster::control::Request;
-use cluster::fingerprints::Request::{Activate, Confirm};
 
 /// Messaging, archive and clusters, compatible with Aeron.
 #[derive(Parser)]
@@ -149,8 +148,8 @@ fn main() -> ExitCode {
         Command::Limits(arguments) => control::limits::run(&arguments),
         Command::Skip(arguments) => control::skip::run(&arguments),
         Command::Timers(arguments) => control::timers::run(&arguments),
-        Command::Activate(arguments) => control::run(&arguments, Request::Fingerprints(Activate)),
-        Command::Confirm(arguments) => control::run(&arguments, Request::Fingerprints(Confirm)),
+        Command::Activate(arguments) => control::run(&arguments, Request::Activate),
+        Command::Confirm(arguments) => control::run(&arguments, Request::Confirm),
         Command::TransferLeadership(arguments) => {
             terminal::output::Report::print(false, |report| {
                 control::cluster_commands::transfer::run(&arguments, report)

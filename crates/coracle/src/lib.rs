@@ -214,9 +214,7 @@ pub mod cluster_client {
 
 /// Requests of an operator to a member on this host: see docs/operating/control.md.
 pub mod cluster_control {
-    pub use host::cluster_control::{
-        ClusterControl, ControlError, FollowerSnapshotError, RequestError, TransferRequestError,
-    };
+    pub use host::cluster_control::{ClusterControl, RequestError};
 }
 
 /// The options of a [`ServiceContainer`], and tests of a service without a cluster.

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use cluster::rules::{CONTROL, SwitchError};
+use cluster::control::{REQUEST, RESULT, Request, last_reply};
 use cluster_service::trace::{LogEvent, Payload};
 use runtime::Nanos;
 use runtime::random::Rng;
@@ -147,11 +147,13 @@ impl Run {
         let (is_due, mut result) = (self.nodes.upgraded.iter().all(|it| *it), None);
         for _ in 0..SWITCH_ATTEMPTS {
             let leader = self.await_recovery()?;
-            let Some(mut control) = self.nodes.counter(leader, CONTROL.type_id) else { break };
-            control.set_release(rules.into());
+            let [request, reply] =
+                [REQUEST, RESULT].map(|it| self.nodes.counter(leader, it.type_id));
+            let Some((mut request, reply)) = request.zip(reply) else { break };
+            request.set_release(Request::Switch(rules.cast_signed()).word());
             self.advance(Nanos::from_millis(100))?;
-            result = SwitchError::result_of(control.get());
-            match (result, is_due) {
+            result = last_reply(request.get(), reply.get()).map(|it| it.map(drop));
+            match (&result, is_due) {
                 (Some(Ok(())), true) | (Some(Err(_)), false) => {
                     self.summary.switches += u64::from(is_due);
                     return Ok(());

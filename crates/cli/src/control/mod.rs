@@ -11,8 +11,7 @@ pub(crate) mod rules;
 pub(crate) mod skip;
 pub(crate) mod timers;
 
-use cluster::control::{self, Request};
-use cluster::rules::SwitchError;
+use cluster::control::{self, Refusal, Request};
 use connection::remote::RemoteCluster;
 use host::cluster_control::ClusterControl;
 use runtime::Nanos;
@@ -131,14 +130,10 @@ fn execute_here(
     let errors = || describe::errors_since(&member, start_ms).unwrap_or_default();
     let (outcome, mut text, leader) = match control.judge(request, timeout)? {
         Ok(done) => (Outcome::Done, done.text, done.number as i32),
-        Err(control::Failure::NotSwitched(error @ SwitchError::Refused(_))) => {
+        Err(control::Failure::Declined(error @ Refusal::Migration(_))) => {
             (Outcome::Failed, rules::explain_refusal(&error.to_string(), errors), -1)
         }
-        Err(failure) => {
-            let text =
-                control.refusal(&failure).map_or_else(|| failure.to_string(), |it| it.to_string());
-            (failure.outcome(), text, -1)
-        }
+        Err(failure) => (failure.outcome(), control.error_of(failure).to_string(), -1),
     };
     if matches!(request, Request::Snapshot | Request::Shutdown) {
         let causes = errors().into_iter().filter(|it| it.contains("snapshot"));

@@ -49,6 +49,7 @@ pub(crate) struct Start<'a> {
 
 // In the order of their steps: a feature that sets a fact comes before those that read it.
 features! { |member, start|
+    requests: operators::Intake => default();
     statistics: statistics::Statistics => default();
     disk_space: disk_space::DiskSpace => new(start.ports);
     repair: repair::RepairFeature => new(start.repair);

@@ -24,10 +24,6 @@ impl CounterSet {
     }
 
     /// The rest of the key, or 0, and the value of each counter of a type.
-    pub(crate) fn values(&self, row: &CounterRow) -> impl Iterator<Item = (i32, i64)> {
-        self.values_of_type(row.type_id)
-    }
-
     pub(crate) fn values_of_type(
         &self,
         type_id: CounterTypeId,

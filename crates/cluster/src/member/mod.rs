@@ -22,6 +22,7 @@ use runtime::event_log::EventLog;
 use runtime::{Halt, Nanos, Now};
 use wire::position::Position;
 
+use crate::features::operators::control::Requests;
 use crate::features::progress::service_positions::ServicePositions;
 use crate::features::retention::status::Status;
 use crate::features::rules::Standbys;
@@ -59,6 +60,8 @@ pub(crate) struct Member {
     pub(crate) errors: Errors,
     pub(crate) events: EventLog,
     pub(crate) facts: Facts,
+    /// What operators have asked for. The features execute it.
+    pub(crate) requests: Requests,
 }
 
 /// What one feature has found out, and the duty cycle or another feature needs.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use cluster::counters::Gauge;
 use consensus::Toggle;
-use coracle::cluster_control::{ClusterControl, ControlError};
+use coracle::cluster_control::{ClusterControl, RequestError};
 use coracle::prelude::*;
 use wire::cluster::Role;
 
@@ -16,7 +16,7 @@ fn a_request_changes_the_toggle_only_if_the_member_accepts_it() {
     let driver = Driver::launch(driver::Config::at(&directory)).unwrap();
     let control = ClusterControl::open(&directory, 3).unwrap();
     let ask = |request| control.ask(request, os::clock::now());
-    assert!(matches!(ask(Toggle::Snapshot), Err(ControlError::NoMember(3))));
+    assert!(matches!(ask(Toggle::Snapshot), Err(RequestError::NoMember(3))));
 
     let config = client::Config { directory: directory.clone(), ..client::Config::default() };
     let client = Client::connect(config).unwrap();
@@ -26,7 +26,7 @@ fn a_request_changes_the_toggle_only_if_the_member_accepts_it() {
     };
     let mut other_toggle = add(Gauge::ControlToggle, 4);
     other_toggle.set(Toggle::Neutral as i64);
-    assert!(matches!(ask(Toggle::Snapshot), Err(ControlError::NoMember(3))));
+    assert!(matches!(ask(Toggle::Snapshot), Err(RequestError::NoMember(3))));
 
     // New counters are 0: the toggle is inactive, and the role is that of a follower.
     let (mut toggle, mut role) = (add(Gauge::ControlToggle, 3), add(Gauge::NodeRole, 3));
@@ -39,11 +39,10 @@ fn a_request_changes_the_toggle_only_if_the_member_accepts_it() {
     assert_eq!(toggle.get(), Toggle::Neutral as i64);
     ask(Toggle::Snapshot).unwrap();
     assert_eq!(toggle.get(), Toggle::Snapshot as i64);
-    let error = ask(Toggle::Shutdown).unwrap_err().to_string();
-    assert!(error.contains("its control toggle is snapshot"), "{error}");
+    assert!(matches!(ask(Toggle::Shutdown), Err(RequestError::Busy)));
     toggle.set(Toggle::Suspend as i64);
     let error = ask(Toggle::Snapshot).unwrap_err();
-    assert!(matches!(&error, ControlError::Busy(toggle) if toggle == "suspend"));
+    assert!(matches!(&error, RequestError::Suspended));
     assert_eq!(error.to_string(), "the cluster is suspended: resume it first");
     ask(Toggle::Resume).unwrap();
     assert_eq!(toggle.get(), Toggle::Resume as i64);
@@ -51,7 +50,7 @@ fn a_request_changes_the_toggle_only_if_the_member_accepts_it() {
 
     client.close();
     driver.close().unwrap();
-    assert!(matches!(ask(Toggle::Abort), Err(ControlError::Dead(_))));
+    assert!(matches!(ask(Toggle::Abort), Err(RequestError::Dead(_))));
     std::fs::remove_dir_all(&directory).unwrap();
 }
 

@@ -1,69 +1,25 @@
 //! [`ClusterControl`]: reads the counters of a member, and sends an operator's requests to it.
 
+mod error;
 mod execution;
-mod follower_snapshot;
-mod transfer;
 
 use std::path::{Path, PathBuf};
 
-use cluster::control::Failure;
 use cluster::counters::Gauge;
+use cluster::retention::counters::SnapshotCounter;
 use consensus::Toggle;
 use memory::counters::{CounterReader, CounterRecord};
 use runtime::Now;
 use wire::cluster::Role;
 use wire::counters::CounterTypeId;
 
-pub use execution::RequestError;
-pub use follower_snapshot::FollowerSnapshotError;
-pub use transfer::TransferRequestError;
+pub use error::RequestError;
 
 use crate::inspect::directory::{DirectoryError, DriverDirectory};
 
 /// Time in milliseconds without a heartbeat after which a driver counts as dead: the default of
 /// Aeron's driver timeout.
 const LIVENESS_TIMEOUT_MS: i64 = 10_000;
-
-/// Why a request to a member failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ControlError {
-    /// See [`DirectoryError`].
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    /// The driver of the member has ended.
-    #[error("{}: the driver is not running", .0.display())]
-    Dead(PathBuf),
-    /// No consensus module of this cluster runs on the driver.
-    #[error("no consensus module of cluster {0} runs on this driver")]
-    NoMember(i32),
-    /// Only the leader of a cluster accepts requests.
-    #[error(
-        "this member is not an active leader: its role is {0}; repeat the request on the \
-         leader's host"
-    )]
-    NotLeader(String),
-    /// The leader is executing another request, or its state does not allow this one. The string is
-    /// the value of the leader's control toggle, as [`toggle_name`] formats it. It is empty if the
-    /// toggle does not show the other request.
-    #[error("{}", describe_busy(.0))]
-    Busy(String),
-}
-
-/// Why the leader refused a request while its control toggle had the value `toggle`.
-///
-/// `neutral` means that the cluster is running: it then refuses only [`Toggle::Resume`].
-/// `suspend` means that the cluster is suspended: it then accepts only `Toggle::Resume`.
-fn describe_busy(toggle: &str) -> String {
-    match toggle {
-        "neutral" => "the cluster is not suspended".to_string(),
-        "suspend" => "the cluster is suspended: resume it first".to_string(),
-        "" => Failure::Busy.to_string(),
-        _ => format!(
-            "the leader is busy with another request: its control toggle is {toggle}; try again \
-             later"
-        ),
-    }
-}
 
 /// Accesses a cluster member through its driver's directory. The member may run Coracle or Aeron.
 pub struct ClusterControl {
@@ -77,7 +33,7 @@ impl ClusterControl {
     ///
     /// # Errors
     /// See [`DirectoryError`].
-    pub fn open(path: &Path, cluster_id: i32) -> Result<Self, ControlError> {
+    pub fn open(path: &Path, cluster_id: i32) -> Result<Self, RequestError> {
         let directory = DriverDirectory::open(path)?;
         Ok(Self { path: path.to_path_buf(), directory, cluster_id })
     }
@@ -104,6 +60,12 @@ impl ClusterControl {
     #[must_use]
     pub fn value_of_type(&self, type_id: CounterTypeId) -> Option<i64> {
         self.record_of_type(type_id).map(|record| record.value)
+    }
+
+    /// Value of a counter of snapshots and purges; `None` if the member does not have it.
+    #[must_use]
+    pub fn snapshot_counter(&self, counter: SnapshotCounter) -> Option<i64> {
+        self.value_of_type(counter.type_id())
     }
 
     /// A reader of a counter of the consensus module; `None` while no module runs. After the module
@@ -154,30 +116,28 @@ impl ClusterControl {
     /// members, and the leader ends without resetting the toggle.
     ///
     /// # Errors
-    /// See [`ControlError`].
-    pub fn ask(&self, request: Toggle, now: Now) -> Result<(), ControlError> {
+    /// See [`RequestError`].
+    pub fn ask(&self, request: Toggle, now: Now) -> Result<(), RequestError> {
         if !self.is_alive(now) {
-            return Err(ControlError::Dead(self.path.clone()));
+            return Err(RequestError::Dead(self.path.clone()));
         }
-        let no_member = || ControlError::NoMember(self.cluster_id);
+        let no_member = || RequestError::NoMember(self.cluster_id);
         let record = self.record(Gauge::ControlToggle).ok_or_else(no_member)?;
         let directory = DriverDirectory::open_writable(&self.path)?;
         let counters = directory.counters();
         let mut toggle =
             counters.writer(record.id, record.registration_id).map_err(|_| no_member())?;
-        let expected = if matches!(request, Toggle::Resume) {
-            Toggle::Suspend as i64
-        } else {
-            Toggle::Neutral as i64
-        };
+        let is_resume = matches!(request, Toggle::Resume);
+        let expected = if is_resume { Toggle::Suspend } else { Toggle::Neutral } as i64;
         if toggle.replace(expected, request as i64) {
             return Ok(());
         }
-        // 0 is `Toggle::Inactive`, the value while the member is not an active leader.
-        match self.value(Gauge::ControlToggle).ok_or_else(no_member)? {
-            0 => Err(ControlError::NotLeader(self.role().map_or_else(String::new, role_name))),
-            value => Err(ControlError::Busy(toggle_name(value))),
-        }
+        Err(match self.value(Gauge::ControlToggle).ok_or_else(no_member)? {
+            it if it == Toggle::Inactive as i64 => RequestError::NotLeader(self.role()),
+            it if it == Toggle::Neutral as i64 && is_resume => RequestError::NotSuspended,
+            it if it == Toggle::Suspend as i64 && !is_resume => RequestError::Suspended,
+            _ => RequestError::Busy,
+        })
     }
 }
 

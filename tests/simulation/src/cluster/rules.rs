@@ -1,6 +1,7 @@
 //! Programs that get newer with each start, and an operator who switches their rules (I-46 in
 //! docs/internals/invariants.md).
 
+use cluster::control::{REQUEST, Request};
 use std::collections::BTreeMap;
 
 use cluster_service::managed::Managed;
@@ -80,7 +81,7 @@ impl SimulationRun {
 
     /// Asks the leader for these rules. Returns whether it has taken the request.
     pub(super) fn request_rules(&self, rules: u32) -> bool {
-        self.ask_leader(cluster::rules::CONTROL.type_id, rules.into())
+        self.ask_leader(Request::Switch(rules.cast_signed()))
     }
 
     /// The value of a counter of a member's driver.
@@ -88,14 +89,14 @@ impl SimulationRun {
         counters::read(&self.world.ports(self.members[member].observer), DRIVER_DIRECTORY, type_id)
     }
 
-    /// Writes a request into a control counter of the leader, as the commands of an operator do.
-    /// Returns false if there is no leader, or if it is still busy with the last request.
-    pub(super) fn ask_leader(&self, type_id: CounterTypeId, request: i64) -> bool {
+    /// Writes a request into the counter of the leader, as the commands of an operator do.
+    /// Returns false if there is no leader, or if it has yet to take the last request.
+    pub(super) fn ask_leader(&self, request: Request) -> bool {
         let Some(leader) = self.checker.leader() else { return false };
         let ports = self.world.ports(self.members[leader].observer);
         let Ok(counters) = counters::open(&ports, DRIVER_DIRECTORY) else { return false };
-        let control = counters.records().find(|it| it.type_id == type_id);
+        let control = counters.records().find(|it| it.type_id == REQUEST.type_id);
         let control = control.and_then(|it| counters.writer_unchecked(it.id).ok());
-        control.filter(|it| it.get() <= 0).map(|mut it| it.set_release(request)).is_some()
+        control.filter(|it| it.get() <= 0).map(|mut it| it.set_release(request.word())).is_some()
     }
 }

@@ -4,7 +4,8 @@
 //! a state that differs, and the oracle can still compare all events. The member ends at the next
 //! fingerprint. Until the newest format is activated there is none, and the member only keeps back.
 
-use cluster::fingerprints::{CONTROL, FORMAT, Request};
+use cluster::control::Request;
+use cluster::fingerprints::FORMAT;
 use runtime::{Nanos, Ports};
 use wire::counters::CounterTypeId;
 
@@ -56,7 +57,7 @@ impl SimulationRun {
 
     /// Asks the leader for the newest format, as `coracle activate` does.
     pub(super) fn activate(&mut self) {
-        if !self.is_activated() && self.ask_leader(CONTROL.type_id, Request::Activate as i64) {
+        if !self.is_activated() && self.ask_leader(Request::Activate) {
             self.count_fault(FaultKind::Activate);
         }
     }

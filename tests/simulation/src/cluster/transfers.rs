@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster::transfer::{CONTROL_TYPE, CloseHandle, encode_request};
+use cluster::control::Request;
+use cluster::transfer::CloseHandle;
 use consensus::{Consensus, ElectionState, MemberId};
 use runtime::random::Rng;
 use sim::World;
@@ -85,7 +86,7 @@ impl SimulationRun {
     pub(super) fn request_transfer_to(&mut self, successor: Option<usize>) {
         let Some(leader) = self.checker.leader() else { return };
         let successor = successor.and_then(|it| i32::try_from(it).ok()).map(MemberId);
-        if self.ask_leader(CONTROL_TYPE, encode_request(successor).unwrap_or_default()) {
+        if self.ask_leader(Request::Transfer(successor)) {
             self.world.wake(self.members[leader].host);
             self.count_fault(FaultKind::TransferLeadership);
         }

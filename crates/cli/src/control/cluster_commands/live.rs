@@ -5,7 +5,7 @@ use cluster::control::Request;
 use cluster::counters::Gauge;
 use consensus::{ElectionState, Toggle};
 use coracle::{Client, Wait as _};
-use host::cluster_control::{ClusterControl, ControlError, role_name, toggle_name};
+use host::cluster_control::{ClusterControl, RequestError, role_name, toggle_name};
 use memory::counters::Counter;
 use runtime::utc::utc;
 use runtime::{Nanos, Now};
@@ -156,7 +156,7 @@ pub(super) fn report_change(
 fn connect(member: &Member) -> Result<Client, Failure> {
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
     if !control.is_alive(os::clock::now()) {
-        return Err(ControlError::Dead(member.aeron_directory.clone()).into());
+        return Err(RequestError::Dead(member.aeron_directory.clone()).into());
     }
     let directory = member.aeron_directory.clone();
     let name = "coracle-tool".to_string();
@@ -299,7 +299,7 @@ pub(super) fn validate(
     let client = connect(member)?;
     let type_id = Gauge::NodeControlToggle.type_id();
     let toggle = find_counter(&client, type_id, Some(member.cluster_id))?;
-    let mut toggle = toggle.ok_or(ControlError::NoMember(member.cluster_id))?;
+    let mut toggle = toggle.ok_or(RequestError::NoMember(member.cluster_id))?;
     if !toggle.replace(NEUTRAL, VALIDATE) {
         let text = "the member is not active, or is executing another request";
         report.write(&json!({"is_started": false}), text)?;

@@ -2,7 +2,7 @@
 //! markers and fingerprints (docs/internals/fingerprints.md).
 
 mod awaited;
-mod request;
+mod wait;
 
 use consensus::fingerprints::{Doubt, FormatOptions};
 use consensus::{ElectionState, Input, PeerMessage};
@@ -13,8 +13,9 @@ use wire::message::Message as _;
 use wire::position::Position;
 
 pub use awaited::awaited_text;
-pub use request::{Refusal, Request, Wait};
+pub use wait::Wait;
 
+use crate::features::operators::control::{Failure, Refusal, Request};
 use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
@@ -27,8 +28,6 @@ wire::counters! {
     WAIT = 954, "Cluster fingerprint wait" => "member_fingerprint_wait";
     /// 1 while the output of this member waits for fingerprints, as it does while builds differ.
     HOLDS = 955, "Cluster output held" => "member_output_held";
-    /// An operator's request: 1 to activate, 2 to confirm. Then 0, or negative after a refusal.
-    CONTROL = 956, "Cluster fingerprint control";
     /// What the newest format waits for: 1 time, 2 a hold, 3 a member, 4 an older backup or
     /// standby, plus 256 times the id of the member concerned. 0 once it is in force.
     AWAITED = 957, "Cluster activation wait";
@@ -76,7 +75,7 @@ impl Feature for Fingerprints {
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
         if self.is_used {
             self.show(member, now);
-            self.execute_request(member, now);
+            self.execute_requests(member, now);
         }
         Ok(Work::NONE)
     }
@@ -167,20 +166,19 @@ impl Fingerprints {
         counters.set(AWAITED_SECONDS, awaited.map_or(0, |it| it.1.as_millis() / 1_000));
         counters.set(WAIT, wait as i64);
         counters.set(HOLDS, (released < i64::MAX).into());
-        if counters.values(CONTROL).next().is_none() {
-            counters.set(CONTROL, 0);
-        }
     }
 
-    fn execute_request(&mut self, member: &mut Member, now: Now) {
-        let result = match member.counters.get(CONTROL) {
-            code if code == Request::Activate as i64 => activate(member, now),
-            code if code == Request::Confirm as i64 => self.confirm(member, now),
-            _ => return,
-        };
-        if result != Ok(false) {
-            self.is_confirming = false;
-            member.counters.set(CONTROL, result.map_or_else(Refusal::code, |_| 0));
+    fn execute_requests(&mut self, member: &mut Member, now: Now) {
+        for request in member.requests.under_way() {
+            let result = match request {
+                Request::Activate => activate(member, now),
+                Request::Confirm => self.confirm(member, now),
+                _ => continue,
+            };
+            if result != Ok(false) {
+                self.is_confirming &= request != Request::Confirm;
+                member.requests.finish(request, &result.map(|_| 0).map_err(Failure::Declined));
+            }
         }
     }
 

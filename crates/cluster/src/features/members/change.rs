@@ -1,13 +1,13 @@
 //! Executes an operator's request to add or remove a member, up to the commit of the new list.
 
-use consensus::{ChangeError, LeadershipTermId, MemberChange, MemberId, Outcome};
+use consensus::{ChangeError, LeadershipTermId, MemberChange, Outcome};
 use runtime::{Nanos, Now};
 use wire::cluster::member_list::MemberListEntry;
 use wire::position::Position;
 
-use super::CONTROL;
 use super::notices::Notices;
 use crate::features::Member;
+use crate::features::operators::control::{Failure, Request};
 use crate::files::member_list::{MemberList, Row};
 use crate::options::channels::is_log_multi_destination;
 use crate::options::members::{self, ClusterMember};
@@ -15,37 +15,6 @@ use crate::transport::peers::notice::{unreachable_endpoint, would_expose};
 
 /// For how long a request waits for an obstacle that passes, such as the end of an election.
 const PATIENCE: Nanos = Nanos::from_secs(3);
-/// The number of a [`ChangeError`] is below this.
-const CODES: i64 = 32;
-
-/// The value of the counter [`CONTROL`] that requests `change`. Its id must not be negative.
-pub(crate) fn encode_request(change: MemberChange) -> i64 {
-    match change {
-        MemberChange::Add(id) => 1 + 2 * i64::from(id.0),
-        MemberChange::Remove(id) => 2 + 2 * i64::from(id.0),
-    }
-}
-
-fn decode_request(value: i64) -> MemberChange {
-    let id = MemberId(i32::try_from((value - 1) / 2).unwrap_or(i32::MAX));
-    if value % 2 == 1 { MemberChange::Add(id) } else { MemberChange::Remove(id) }
-}
-
-fn encode_result(result: Result<(), ChangeError>) -> i64 {
-    let (code, member) = result.err().map_or((0, None), ChangeError::to_parts);
-    -(1 + code + CODES * member.map_or(0, |id| i64::from(id.0).max(0)))
-}
-
-/// Reads the counter [`CONTROL`]; `None` unless it has a result.
-pub(crate) fn decode_result(value: i64) -> Option<Result<(), ChangeError>> {
-    let packed = (-1 - value.max(i64::MIN + 1)).max(-1);
-    let member = MemberId(i32::try_from(packed / CODES).ok()?);
-    if packed == 0 {
-        Some(Ok(()))
-    } else {
-        ChangeError::from_parts(packed % CODES, member).map(Err)
-    }
-}
 
 /// An entry that this member has appended as the leader.
 struct Appended {
@@ -56,7 +25,7 @@ struct Appended {
 
 #[derive(Default)]
 pub(super) struct Changes {
-    /// When the request in the counter was first seen.
+    /// When the request was first seen.
     requested_at: Option<Nanos>,
     appended: Option<Appended>,
 }
@@ -87,12 +56,14 @@ impl Changes {
         notices: &Notices,
         now: Now,
     ) -> usize {
-        let request @ 1.. = member.counters.get(CONTROL) else { return 0 };
+        let is_change = |it: &Request| matches!(it, Request::ChangeMembers(_));
+        let request = member.requests.under_way().into_iter().find(is_change);
+        let Some(request @ Request::ChangeMembers(change)) = request else { return 0 };
         let is_late = *self.requested_at.get_or_insert(now.mono) + PATIENCE <= now.mono;
         if self.appended.is_some() {
             return 0;
         }
-        let result = match next_list(member, (decode_request(request), last), notices, now.mono) {
+        let result = match next_list(member, (change, last), notices, now.mono) {
             Ok(None) => Ok(()),
             Ok(Some(list)) => match self.append(member, list, now) {
                 true => return 1,
@@ -103,7 +74,7 @@ impl Changes {
         if !is_late && result.is_err_and(|it| it.may_pass() && it != ChangeError::NotLeader) {
             return 0;
         }
-        member.counters.set(CONTROL, encode_result(result));
+        member.requests.finish(request, &result.map(|()| 0).map_err(Failure::NotChanged));
         self.requested_at = None;
         1
     }
@@ -180,24 +151,4 @@ fn next_list(
 
 fn is_unreachable(member: &ClusterMember) -> bool {
     unreachable_endpoint(member).is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn requests_and_results_pass_the_counter_unchanged() {
-        for id in [0, 1, i32::MAX].map(MemberId) {
-            for change in [MemberChange::Add(id), MemberChange::Remove(id)] {
-                assert_eq!(decode_request(encode_request(change)), change);
-                assert_eq!(decode_result(encode_request(change)), None);
-            }
-            let errors = (0..CODES).filter_map(|code| ChangeError::from_parts(code, id));
-            for result in errors.map(Err).chain([Ok(())]) {
-                assert_eq!(decode_result(encode_result(result)), Some(result));
-            }
-        }
-        assert_eq!([0, i64::MIN].map(decode_result), [None, None]);
-    }
 }

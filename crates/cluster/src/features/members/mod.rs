@@ -31,7 +31,6 @@ use crate::member::failed;
 use crate::options::config::{Config, Settings};
 use crate::options::members::ClusterMember;
 use change::Changes;
-pub(crate) use change::{decode_result, encode_request};
 use notices::Notices;
 use overview::Part;
 
@@ -40,9 +39,6 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
 
 wire::counters! {
     pub(crate) const COUNTERS;
-    /// An operator's request, while it is under way: 1 + 2 `n` adds member `n`, 2 + 2 `n` removes
-    /// it. Then the result: -1 if the log has the change, or less for a `ChangeError`.
-    CONTROL = 922, "Cluster member change control";
     /// For each member: 1 for a voter, 2 while it joins, 3 while it leaves, and 4 if it is this
     /// member and the cluster does not list it.
     PART = 923, "Cluster member part";
@@ -129,7 +125,6 @@ impl MemberLists {
 
     /// Passes the stored list to the core, before its first election.
     pub(super) fn start(member: &mut Member, mut lists: Self, now: Now) -> Self {
-        member.counters.set(CONTROL, 0);
         if let Some(list) = &lists.list {
             member.peers.allow_other_members();
             let is_outdated = lists.configured.len() == 1 && list.wanted().len() > 1;

@@ -75,7 +75,7 @@ fn name_members(Member { core, counters, settings, .. }: &Member) -> Answer {
 fn answer(member: &Member, verdict: Verdict) -> Answer {
     match verdict {
         Ok(done) => (Outcome::Done, done.text),
-        Err(Failure::NotSwitched(error)) => (Outcome::Failed, rules::explain(member, error)),
+        Err(Failure::Declined(error)) => (Outcome::Failed, rules::explain(member, error)),
         Err(failure) => (failure.outcome(), failure.to_string()),
     }
 }

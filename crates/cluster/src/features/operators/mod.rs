@@ -21,7 +21,7 @@ use crate::features::rules::setting_text;
 use crate::features::{Feature, Member, Rows};
 use crate::member::SHORT_TICK_INTERVAL;
 use crate::options::channels;
-use control::{Doubt, Failure};
+use control::{Doubt, Failure, REQUEST, RESULT};
 use execution::{Answer, RemoteExecution};
 
 /// Maximum number of operators at a time. The requests of further ones wait.
@@ -54,6 +54,23 @@ enum Event {
     Dropped,
 }
 
+/// Takes the request in [`REQUEST`], before the features that execute it have their turn.
+#[derive(Default)]
+pub(crate) struct Intake;
+
+impl Feature for Intake {
+    const COUNTERS: Rows = control::MAILBOX_COUNTERS;
+
+    fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
+        let Member { requests, counters, .. } = member;
+        if let Some(freed) = requests.take(counters.get(REQUEST)) {
+            counters.set(RESULT, requests.result(now.mono));
+            counters.set(REQUEST, freed);
+        }
+        Ok(Work::NONE)
+    }
+}
+
 pub(crate) struct Operators {
     requests: Option<Resource<Subscription>>,
     connections: Vec<Connection>,
@@ -83,7 +100,7 @@ impl Feature for Operators {
     const COUNTERS: Rows = COUNTERS;
 
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
-        show_outcomes(member);
+        show_outcomes(member, now.mono);
         if self.requests.is_none() || now.mono < self.next_poll {
             return Ok(Work::NONE);
         }
@@ -98,14 +115,15 @@ impl Feature for Operators {
     #[inline]
     fn after_actions(&mut self, member: &mut Member, now: Now) -> Work {
         if member.core.status().halted.is_some() {
-            show_outcomes(member);
+            show_outcomes(member, now.mono);
             self.connections.iter_mut().for_each(|it| it.advance(member, now));
         }
         Work::NONE
     }
 }
 
-fn show_outcomes(Member { core, counters, settings, .. }: &mut Member) {
+fn show_outcomes(Member { core, counters, settings, requests, .. }: &mut Member, now: Nanos) {
+    counters.set(RESULT, requests.result(now));
     let (status, is_suspended) = (core.status(), counters.get(SUSPENSIONS) % 2 == 1);
     let opposite = if is_suspended { ModuleState::Active } else { ModuleState::Suspended };
     if status.control().committed_state == opposite {
@@ -120,8 +138,9 @@ fn show_outcomes(Member { core, counters, settings, .. }: &mut Member) {
 
 impl Operators {
     pub(super) fn new(member: &mut Member) -> Self {
-        member.counters.set(SUSPENSIONS, 0);
-        member.counters.set(ENDING, 0);
+        for row in [SUSPENSIONS, ENDING, RESULT, REQUEST] {
+            member.counters.set(row, 0);
+        }
         let Member { handle, settings, .. } = member;
         let requests = handle.has_key().then(|| {
             let channel = channels::consensus_subscription(&settings.peers, &settings.own);

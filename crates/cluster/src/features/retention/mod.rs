@@ -36,6 +36,7 @@ use wire::cluster::retention::{DefaultSnapshots, SnapshotStatus};
 use wire::message::Message as _;
 use wire::position::Position;
 
+use crate::features::operators::control::{Failure, Refusal, Request};
 use crate::features::{Feature, Member, Route, Rows};
 use crate::files::persist::PersistError;
 use crate::member::failed;
@@ -43,8 +44,7 @@ use crate::member::injected_bugs::storage_rules;
 use config::SnapshotConfig;
 use copy::Copier;
 use counters::{
-    COPIED, COUNTERS, FOLLOWER_RESULT, FOLLOWER_TOGGLE, LOG_START, LOGGED_KEEP, PURGES, REMOVED,
-    TAKEN_ALONE, TOGGLE_INACTIVE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
+    COPIED, COUNTERS, FOLLOWER_RESULT, LOG_START, LOGGED_KEEP, PURGES, REMOVED, TAKEN_ALONE,
 };
 use defaults::DefaultList;
 use read_back::ReadBack;
@@ -146,7 +146,7 @@ impl Feature for Retention {
             member.counters.set(LOG_START, member.log.start_position().0);
             self.removal.clear_cached_log();
         }
-        let is_requested = self.update_toggle(member);
+        let is_requested = self.check_request(member);
         let is_joining = member.facts.joiner_status.is_some();
         if self.is_configured() || is_requested || is_joining || self.has_other_work(now.mono) {
             self.step(member, is_requested, now).map_err(failed)?;
@@ -195,22 +195,19 @@ impl Retention {
         self.statuses.is_wanted(now) || self.session.archive().is_some()
     }
 
-    /// Updates the toggle, the counter with which an operator requests a snapshot by a follower.
-    /// The toggle is active only while this member leads. Returns whether a request is pending.
-    fn update_toggle(&mut self, member: &mut Member) -> bool {
+    /// Returns whether a snapshot by a follower is requested. Only a leader keeps that request.
+    fn check_request(&mut self, member: &mut Member) -> bool {
         let core = &member.core;
-        let toggle = member.counters.get(FOLLOWER_TOGGLE);
         let elections = core.status().counters.elections;
         if std::mem::replace(&mut self.elections, elections) != elections {
             self.schedule = Schedule::default();
         }
         if !core.status().is_leading {
             member.counters.set(FOLLOWER_RESULT, 0);
-            member.counters.set(FOLLOWER_TOGGLE, TOGGLE_INACTIVE);
-        } else if toggle != TOGGLE_NEUTRAL && toggle != TOGGLE_REQUESTED {
-            member.counters.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL);
+            let reply = Err(Failure::Declined(Refusal::NotLeader));
+            member.requests.finish(Request::FollowerSnapshot, &reply);
         }
-        core.status().is_leading && toggle == TOGGLE_REQUESTED
+        member.requests.has(Request::FollowerSnapshot)
     }
 
     fn step(
@@ -342,8 +339,9 @@ impl Retention {
                 core.handle(now, Input::Control(Control::Snapshot));
             }
             Some(Decision::Finished(taken)) if is_requested && !is_default => {
-                member.counters.set(FOLLOWER_RESULT, taken.map_or(-1, |it| it.0));
-                member.counters.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL);
+                taken.inspect(|position| member.counters.set(FOLLOWER_RESULT, position.0));
+                let reply = taken.map(|_| 0).ok_or(Failure::Declined(Refusal::NoSnapshot));
+                member.requests.finish(Request::FollowerSnapshot, &reply);
             }
             Some(Decision::Finished(_)) | None => {}
         }

@@ -9,32 +9,6 @@ use wire::cluster::rules::Limit;
 const NO_LIMIT: &str = "none";
 const DEFAULT: &str = "default";
 
-/// Why a limit was not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-#[allow(missing_docs)] // The messages explain the variants.
-pub enum LimitError {
-    #[error("this member does not lead, or no longer: repeat the request on the leader's host")]
-    NotLeader = -1,
-    #[error("the cluster is suspended, or busy with a snapshot: try again later")]
-    Busy = -2,
-    #[error("limits need format 4, and quotas format 7: run `coracle activate` first")]
-    NotActivated = -3,
-    #[error("this member knows no such limit, or does not allow the value")]
-    Invalid = -4,
-}
-
-impl LimitError {
-    /// Reads the counter [`LIMIT_CONTROL`](super::LIMIT_CONTROL); `None` while the request is under
-    /// way.
-    #[must_use]
-    pub fn result_of(code: i64) -> Option<Result<(), Self>> {
-        let all = [Self::NotLeader, Self::Busy, Self::NotActivated];
-        let error = all.into_iter().find(|it| *it as i64 == code).unwrap_or(Self::Invalid);
-        (code <= 0).then_some(if code == 0 { Ok(()) } else { Err(error) })
-    }
-}
-
 /// Reads `NAME=VALUE`.
 ///
 /// # Errors

@@ -3,7 +3,7 @@
 //! (docs/internals/typed.md).
 
 mod limits;
-mod request;
+mod overview;
 mod standbys;
 mod switch;
 
@@ -20,11 +20,11 @@ use wire::message::Message as _;
 use wire::position::Position;
 
 pub(crate) use limits::setting_text;
-pub use limits::{LimitError, limits_overview, parse_limit};
-pub use request::{SwitchError, overview};
+pub use limits::{limits_overview, parse_limit};
+pub use overview::overview;
 pub(crate) use standbys::Standbys;
 
-use crate::features::retention::counters::{FOLLOWER_TOGGLE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED};
+use crate::features::operators::control::{Failure, Refusal, Request};
 use crate::features::{Feature, Member, Route, Rows};
 use switch::{Attempt, Switch};
 
@@ -36,12 +36,8 @@ wire::counters! {
     COMMON = 873, "Cluster common rules" => "member_common_rules";
     /// For each member, the highest version in its program; 0 while it is not heard.
     NEWEST = 874, "Cluster newest rules";
-    /// The version to which an operator asks to switch. Then 0, or negative after a refusal.
-    CONTROL = 875, "Cluster rules control";
     /// For each limit of a typed service, the value in force on this member.
     LIMITS = 878, "Cluster service limit";
-    /// The limit and the value that an operator asks for. Then 0, or negative after a refusal.
-    LIMIT_CONTROL = 879, "Cluster service limit control";
     /// For each limit of a typed service that an operator has changed, the program's value.
     CONSTANTS = 918, "Cluster service limit of the program";
     /// The highest version that the programs of all standbys have; 0 if no standby asks.
@@ -58,7 +54,7 @@ const SECRET_INTERVAL: Nanos = Nanos::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}: {1}")]
-struct Refusal(SwitchError, String);
+struct MigrationFailure(Refusal, String);
 
 pub(crate) struct Rules {
     workers: Arc<dyn Workers>,
@@ -160,16 +156,7 @@ impl Feature for Rules {
         if is_leading && is_due {
             self.term.ask_for_snapshot(member, now.mono);
         }
-        if let wanted @ 1.. = member.counters.get(CONTROL) {
-            let result = self.switch(member, (rules.into(), wanted), now);
-            self.term.switch.take_if(|_| result != Ok(wanted));
-            member.counters.set(CONTROL, result.unwrap_or_else(SwitchError::code));
-        }
-        if let wanted @ 1.. = member.counters.get(LIMIT_CONTROL) {
-            let result = self.term.set_limit(member, wanted, now);
-            self.term.limit_change.take_if(|_| result != Ok(wanted));
-            member.counters.set(LIMIT_CONTROL, result.unwrap_or_else(|it| it as i64));
-        }
+        self.execute_requests(member, rules, now);
         Ok(Work::NONE.due(self.next_send))
     }
 }
@@ -223,34 +210,52 @@ impl Rules {
         counters.set(COMMON, all.map(|(_, newest)| newest).min().unwrap_or(0));
         let standbys = settings.members.iter().filter_map(|it| self.standby_rules_at(it.id.0, now));
         counters.set(STANDBY_RULES, standbys.min().unwrap_or(0));
-        if counters.values(CONTROL).next().is_none() {
-            counters.set(CONTROL, 0);
+    }
+
+    fn execute_requests(&mut self, member: &mut Member, rules: i32, now: Now) {
+        for request in member.requests.under_way() {
+            let result = match request {
+                Request::Switch(wanted) => {
+                    let result = self.switch(member, (rules.into(), wanted.into()), now);
+                    self.term.switch.take_if(|_| result != Ok(false));
+                    result
+                }
+                Request::SetLimit(wanted) => {
+                    let result = self.term.set_limit(member, wanted, now);
+                    self.term.limit_change.take_if(|_| result != Ok(false));
+                    result
+                }
+                _ => continue,
+            };
+            if result != Ok(false) {
+                member.requests.finish(request, &result.map(|_| 0).map_err(Failure::Declined));
+            }
         }
     }
 
-    /// Returns what is still wanted.
+    /// Returns whether it is done.
     fn switch(
         &mut self,
         member: &mut Member,
         (rules, wanted): (i64, i64),
         now: Now,
-    ) -> Result<i64, SwitchError> {
+    ) -> Result<bool, Refusal> {
         match () {
-            () if wanted == rules => return Ok(0),
+            () if wanted == rules => return Ok(true),
             () if self.term.switch.is_some() => {}
-            () if wanted < rules => return Err(SwitchError::Backwards),
-            () if !member.core.status().is_leading => return Err(SwitchError::NotLeader),
-            () if !member.is_steady() || rules == 0 => return Err(SwitchError::Busy),
+            () if wanted < rules => return Err(Refusal::Backwards),
+            () if !member.core.status().is_leading => return Err(Refusal::NotLeader),
+            () if !member.is_steady() || rules == 0 => return Err(Refusal::Busy),
             () => {}
         }
         let (own_id, position) = (member.settings.own.id.0, member.core.status().log_position.0);
         let mut ids: Vec<_> = member.settings.members.iter().map(|it| it.id.0).collect();
         for &id in ids.iter().filter(|_| self.term.switch.is_none_or(Switch::is_rehearsing)) {
             match self.newest_of(id, now.mono) {
-                0 => return Err(SwitchError::Unheard(id)),
-                newest if newest < wanted => return Err(SwitchError::Lacking(id)),
+                0 => return Err(Refusal::Unheard(id)),
+                newest if newest < wanted => return Err(Refusal::Lacking(id)),
                 _ if self.standby_rules_at(id, now.mono).is_some_and(|it| it < wanted) => {
-                    return Err(SwitchError::StandbyLacking(id));
+                    return Err(Refusal::StandbyLacking(id));
                 }
                 _ => {}
             }
@@ -259,7 +264,7 @@ impl Rules {
             let switch = Switch::new(wanted as u32, member.services.release().is_some(), position);
             self.term.switch = Some(switch);
             self.term.propose(member, switch.signal(), now);
-            return Ok(wanted);
+            return Ok(false);
         };
         ids.sort_by_key(|id| *id != own_id);
         // A member with an earlier Coracle reports no attempts.
@@ -269,15 +274,15 @@ impl Rules {
         };
         let attempts: Vec<_> = ids.into_iter().filter_map(attempt_of).collect();
         let result = switch.step(&attempts, position, now.mono);
-        if let Err(error @ SwitchError::Refused(id)) = result {
+        if let Err(error @ Refusal::Migration(id)) = result {
             let cause = attempt_of(id).map(|it| it.1.refusal.clone());
-            member.errors.report(Refusal(error, cause.unwrap_or_default()));
+            member.errors.report(MigrationFailure(error, cause.unwrap_or_default()));
         }
         let signal = switch.signal();
         if result? {
             self.term.propose(member, signal, now);
         }
-        Ok(wanted)
+        Ok(false)
     }
 }
 
@@ -295,11 +300,12 @@ impl Term {
         for correlation_id in self.proposed {
             member.core.handle(now, Input::Service(ServiceInput::CancelTimer { correlation_id }));
         }
-        if self.switch.is_some() {
-            member.counters.set(CONTROL, SwitchError::NotLeader.code());
-        }
-        if self.limit_change.is_some() {
-            member.counters.set(LIMIT_CONTROL, LimitError::NotLeader as i64);
+        for request in member.requests.under_way() {
+            if matches!(request, Request::Switch(_)) && self.switch.is_some()
+                || matches!(request, Request::SetLimit(_)) && self.limit_change.is_some()
+            {
+                member.requests.finish(request, &Err(Failure::Declined(Refusal::NotLeader)));
+            }
         }
     }
 
@@ -337,12 +343,12 @@ impl Term {
         parts.into_iter().for_each(|part| self.propose(member, part, now));
     }
 
-    /// Returns what is still wanted.
-    fn set_limit(&mut self, member: &mut Member, wanted: i64, now: Now) -> Result<i64, LimitError> {
-        let (limit, value) = Limit::unpack(wanted).ok_or(LimitError::Invalid)?;
+    /// Returns whether it is done.
+    fn set_limit(&mut self, member: &mut Member, wanted: i64, now: Now) -> Result<bool, Refusal> {
+        let (limit, value) = Limit::unpack(wanted).ok_or(Refusal::InvalidLimit)?;
         let own = member.services.release().filter(|it| it.format >= 4);
         let state = own.and_then(|it| it.limit_states().find(|it| it.0 == limit));
-        let (_, state) = state.ok_or(LimitError::NotActivated)?;
+        let (_, state) = state.ok_or(Refusal::NotActivated)?;
         let result = if value == Limit::DEFAULT { state.constant } else { value };
         // Earlier formats would take the default for a value, and let any constant replace this.
         let knows_default = own.is_some_and(|it| it.format >= DEFAULTS_FORMAT.cast_signed());
@@ -350,10 +356,10 @@ impl Term {
         let status = member.core.status();
         match self.limit_change {
             _ if value != Limit::DEFAULT && !limits::is_allowed(limit, value) => {
-                return Err(LimitError::Invalid);
+                return Err(Refusal::InvalidLimit);
             }
-            _ if !status.is_leading => return Err(LimitError::NotLeader),
-            None if !member.is_steady() => return Err(LimitError::Busy),
+            _ if !status.is_leading => return Err(Refusal::NotLeader),
+            None if !member.is_steady() => return Err(Refusal::Busy),
             // The constant of this program is on its way, and has to precede the value.
             _ if state.logged_constant != Some(state.constant) => {}
             // Also for the value that the service has: this member may have been replaced unawares.
@@ -367,11 +373,11 @@ impl Term {
             Some(LimitChange::Appended(end))
                 if status.commit_position >= end && state.value == result =>
             {
-                return Ok(0);
+                return Ok(true);
             }
             Some(_) => {}
         }
-        Ok(wanted)
+        Ok(false)
     }
 
     /// After a conversion or a refused switch, so that no later start has to pass that position.
@@ -383,8 +389,7 @@ impl Term {
             return;
         }
         let due = *self.next_snapshot.get_or_insert(now + SNAPSHOT_DELAYS.0);
-        if now >= due && member.counters.get(FOLLOWER_TOGGLE) == TOGGLE_NEUTRAL {
-            member.counters.set(FOLLOWER_TOGGLE, TOGGLE_REQUESTED);
+        if now >= due && member.requests.begin(Request::FollowerSnapshot) {
             self.next_snapshot = Some(now + SNAPSHOT_DELAYS.1);
         }
     }
@@ -402,18 +407,15 @@ fn show_limits(Member { services, counters, .. }: &mut Member) {
             None => counters.retain(CONSTANTS, |key| key != limit as i32),
         }
     }
-    if counters.values(LIMIT_CONTROL).next().is_none() {
-        counters.set(LIMIT_CONTROL, 0);
-    }
 }
 
 /// The text of an error for an operator on another host.
-pub(crate) fn explain(member: &Member, error: SwitchError) -> String {
+pub(crate) fn explain(member: &Member, error: Refusal) -> String {
     match (error, member.services.release()) {
-        (SwitchError::Refused(id), Some(own)) if id == member.settings.own.id.0 => {
-            Refusal(error, Attempt::of(&own).refusal).to_string()
+        (Refusal::Migration(id), Some(own)) if id == member.settings.own.id.0 => {
+            MigrationFailure(error, Attempt::of(&own).refusal).to_string()
         }
-        (SwitchError::Refused(_), _) => {
+        (Refusal::Migration(_), _) => {
             format!("{error}: `coracle errors` on the leader's host prints the reason")
         }
         _ => error.to_string(),

@@ -10,7 +10,7 @@
 use runtime::Nanos;
 use wire::cluster::rules::{Choices, ReleaseReport, Signal};
 
-use super::SwitchError;
+use super::Refusal;
 
 /// How long after the leader's rehearsal those of the others may end.
 const FOLLOWER_TIMEOUT: Nanos = Nanos::from_secs(60);
@@ -77,7 +77,7 @@ impl Switch {
         attempts: &[(i32, &Attempt)],
         log_position: i64,
         now: Nanos,
-    ) -> Result<bool, SwitchError> {
+    ) -> Result<bool, Refusal> {
         let is_current = |it: &Attempt| it.position > self.after && it.rules == self.rules;
         let Some((_, own)) = attempts.first().filter(|it| is_current(it.1)) else {
             return Ok(false);
@@ -85,7 +85,7 @@ impl Switch {
         let is_same = |it: &Attempt| it.position == own.position;
         if let Some((id, _)) = attempts.iter().find(|it| is_same(it.1) && !it.1.refusal.is_empty())
         {
-            return Err(SwitchError::Refused(*id));
+            return Err(Refusal::Migration(*id));
         }
         if !self.is_rehearsing {
             return Ok(false);
@@ -93,7 +93,7 @@ impl Switch {
         let deadline = *self.deadline.get_or_insert(now + FOLLOWER_TIMEOUT);
         *self = match attempts.iter().find(|it| !is_same(it.1)) {
             None => Self { choices: own.choices, ..Self::new(self.rules, false, log_position) },
-            Some((id, _)) if now >= deadline => return Err(SwitchError::Unrehearsed(*id)),
+            Some((id, _)) if now >= deadline => return Err(Refusal::Unrehearsed(*id)),
             // It has started from a snapshot that follows the rehearsal.
             Some((_, it)) if it.log_position >= own.position => {
                 Self { after: log_position, ..*self }
@@ -118,7 +118,7 @@ mod tests {
         }
     }
 
-    fn step(switch: &mut Switch, all: [&Attempt; 2], seconds: i64) -> Result<bool, SwitchError> {
+    fn step(switch: &mut Switch, all: [&Attempt; 2], seconds: i64) -> Result<bool, Refusal> {
         switch.step(&[(0, all[0]), (1, all[1])], 256, Nanos::from_secs(seconds))
     }
 
@@ -136,23 +136,20 @@ mod tests {
         let mut switch = Switch::new(2, true, 128);
         assert_eq!(step(&mut switch, [&earlier, &earlier], 0), Ok(false));
         assert_eq!(step(&mut switch, [&done, &earlier], 0), Ok(false));
-        assert_eq!(
-            step(&mut switch.clone(), [&done, &earlier], 60),
-            Err(SwitchError::Unrehearsed(1))
-        );
+        assert_eq!(step(&mut switch.clone(), [&done, &earlier], 60), Err(Refusal::Unrehearsed(1)));
         assert_eq!(step(&mut switch, [&done, &done], 1), Ok(true));
         assert_eq!(switch.signal().id(), Signal::Switch(2).id());
         assert_eq!(step(&mut switch, [&done, &done], 2), Ok(false));
         assert_eq!(
             step(&mut switch, [&attempt(320, 320, "late"), &done], 2),
-            Err(SwitchError::Refused(0))
+            Err(Refusal::Migration(0))
         );
     }
 
     #[test]
     fn one_member_refuses_for_all() {
         let all = [&attempt(192, 192, ""), &attempt(192, 192, "lost")];
-        assert_eq!(step(&mut Switch::new(2, true, 128), all, 0), Err(SwitchError::Refused(1)));
+        assert_eq!(step(&mut Switch::new(2, true, 128), all, 0), Err(Refusal::Migration(1)));
     }
 
     #[test]

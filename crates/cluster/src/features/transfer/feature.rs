@@ -6,15 +6,11 @@ use runtime::event_log::codes::cluster as codes;
 use runtime::{Halt, Now, Work};
 use wire::cluster::transfer::{HandOver, MemberTransfer, ReadinessQuery, ReadinessReport};
 
-use super::{decode_request, encode_result};
+use crate::features::operators::control::{Failure, Request};
 use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
     pub(crate) const COUNTERS;
-    /// An operator's request, while it is under way: 1 to any follower, 2 + `n` to member `n`. Then
-    /// the result: -100 - `n` if member `n` leads, or the negated number of a `TransferError`. 0
-    /// before the first transfer.
-    CONTROL = 920, "Cluster leadership transfer control";
     /// Transfers of leadership to another member.
     COUNT = 921, "Cluster leadership transfer count" => "member_leadership_transfers_total";
 }
@@ -26,7 +22,6 @@ impl Transfer {
     pub(crate) fn new(member: &mut Member, now: Now) -> Self {
         let diverts = member.config.channels.diverts_clients;
         member.core.handle(now, Input::DivertsClients(diverts));
-        member.counters.set(CONTROL, 0);
         Self
     }
 }
@@ -47,16 +42,19 @@ impl Feature for Transfer {
 
     /// Passes an operator's request to the core, and its result back.
     fn on_full_pass(&mut self, member: &mut Member, now: Now) -> Result<Work, Halt> {
-        let Member { core, counters, events, facts, .. } = member;
+        let Member { core, counters, events, facts, requests, .. } = member;
         counters.set(COUNT, core.status().counters.transfers.cast_signed());
+        let request =
+            requests.under_way().into_iter().find(|it| matches!(it, Request::Transfer(_)));
         if let Some(result) = facts.transfer_result.take() {
-            counters.set(CONTROL, encode_result(result));
+            let reply = result.map(|leader| leader.0).map_err(Failure::NotTransferred);
+            request.inspect(|&request| requests.finish(request, &reply));
             events.log(codes::STATE_CHANGE, || match result {
                 Ok(leader) => format!("leadership is transferred to member {}", leader.0),
                 Err(error) => format!("leadership is not transferred: {error}"),
             });
-        } else if let request @ 1.. = counters.get(CONTROL) {
-            core.handle(now, Input::TransferRequest(decode_request(request)));
+        } else if let Some(Request::Transfer(to)) = request {
+            core.handle(now, Input::TransferRequest(to));
         }
         Ok(Work::NONE)
     }

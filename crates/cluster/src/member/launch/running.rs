@@ -71,6 +71,7 @@ impl ConsensusModule {
             errors: Errors(findings),
             events: self.ports.event_log(),
             facts: Facts::default(),
+            requests: Default::default(),
             settings,
             core,
             handle,

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cluster::control::Request;
 use cluster::counters::Gauge;
 use cluster::recording_log::RecordingLog;
-use cluster::rules::{COMMON, CONTROL, RULES};
-use connection::directory::DriverDirectory;
+use cluster::rules::{COMMON, RULES};
 use consensus::{ElectionState, Toggle};
 use coracle::cluster_control::ClusterControl;
 use coracle::typed::{Client, Context, Previous, QueryContext, Service, State, Typed};
@@ -143,13 +143,9 @@ impl Members {
         until(|| {
             for id in self.running() {
                 let control = self.control(id);
-                let is_ready = control.value_of_type(COMMON.type_id) == Some(rules);
-                let Some(it) = control.records_of_type(CONTROL.type_id).pop() else { continue };
-                let path = self.nodes[id].as_ref().unwrap().directory();
-                let driver = DriverDirectory::open_writable(path).unwrap();
-                if is_ready && it.value <= 0 {
-                    let counters = driver.counters();
-                    counters.writer(it.id, it.registration_id).unwrap().replace(it.value, rules);
+                if control.value_of_type(COMMON.type_id) == Some(rules) {
+                    // Followers refuse, and the loop waits for the switch.
+                    let _ = control.judge(Request::Switch(rules as i32), Nanos::from_secs(1));
                 }
             }
             self.running().all(|id| self.control(id).value_of_type(RULES.type_id) == Some(rules))

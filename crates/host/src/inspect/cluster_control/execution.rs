@@ -2,31 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use cluster::control::{Counters, Doubt, Execution, Failure, Request, Verdict};
+use cluster::control::{Counters, Done, Doubt, Execution, Failure, Request, Verdict};
+use consensus::MemberId;
 use memory::counters::{CounterReader, CounterRecord};
 use runtime::Nanos;
 use wire::counters::{CounterTypeId, state};
+use wire::position::Position;
 
-use super::{ClusterControl, ControlError, DriverDirectory, Gauge, Toggle, role_name, toggle_name};
+use super::{ClusterControl, DriverDirectory, Gauge, RequestError, Toggle, toggle_name};
 
 /// How often to check for the result.
 const POLL_INTERVAL: Nanos = Nanos::from_millis(2);
-
-/// Why [`ClusterControl::execute`] failed. Except after [`Self::Unknown`], the request is not done,
-/// and will not be.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RequestError {
-    /// The member cannot be reached, does not lead, or is busy.
-    #[error(transparent)]
-    Control(#[from] ControlError),
-    /// The request has failed for this reason.
-    #[error("{0}")]
-    Failed(String),
-    /// The request may have taken effect, or may still do so, as after an election or a timeout.
-    #[error("{0}")]
-    Unknown(String),
-}
+/// A running member reports the result of a transfer within 11 s.
+const TRANSFER_TIMEOUT: Nanos = Nanos::from_secs(15);
 
 impl ClusterControl {
     /// Asks this member, which must be the leader, to suspend, resume, take a snapshot, shut down
@@ -39,13 +27,36 @@ impl ClusterControl {
         let name = toggle_name(request as i64);
         let request = Request::of_toggle(request)
             .ok_or_else(|| RequestError::Failed(format!("{name} is no request")))?;
-        self.judge(request, timeout)?.map(|done| done.text).map_err(|failure| {
-            match (self.refusal(&failure), &failure) {
-                (Some(error), _) => error.into(),
-                (None, Failure::Unknown(_)) => RequestError::Unknown(failure.to_string()),
-                (None, _) => RequestError::Failed(failure.to_string()),
-            }
-        })
+        self.complete(request, timeout).map(|done| done.text)
+    }
+
+    /// Asks this member, which must be the leader, for a snapshot that one follower takes while the
+    /// other members keep serving clients. If no follower is able to take it, all members take it:
+    /// see docs/operating/snapshots.md. Blocks until a quorum has the snapshot, and returns its
+    /// position in the log.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub fn snapshot_by_follower(&self, timeout: Nanos) -> Result<Position, RequestError> {
+        self.complete(Request::FollowerSnapshot, timeout).map(|done| Position(done.number))
+    }
+
+    /// Asks this member, which must be the leader, to hand over to the member `to`, or to any
+    /// follower that has caught up. Blocks until this member follows the new leader and that leader
+    /// accepts requests, and returns its id. If `to` names this member and it leads, nothing
+    /// changes.
+    ///
+    /// docs/operating/upgrade.md describes what clients see of a transfer.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub fn transfer_leadership(&self, to: Option<i32>) -> Result<i32, RequestError> {
+        let request = Request::Transfer(to.map(MemberId));
+        self.complete(request, TRANSFER_TIMEOUT).map(|done| done.number as i32)
+    }
+
+    fn complete(&self, request: Request, timeout: Nanos) -> Result<Done, RequestError> {
+        self.judge(request, timeout)?.map_err(|failure| self.error_of(failure))
     }
 
     /// Makes any request, and waits for the verdict.
@@ -53,7 +64,7 @@ impl ClusterControl {
     /// # Errors
     /// The request was not made.
     #[doc(hidden)]
-    pub fn judge(&self, request: Request, timeout: Nanos) -> Result<Verdict, ControlError> {
+    pub fn judge(&self, request: Request, timeout: Nanos) -> Result<Verdict, RequestError> {
         let deadline = os::clock::now_mono() + timeout;
         let mut counters = DriverCounters::open(self, request)?;
         let mut execution = match Execution::begin(request, &mut counters) {
@@ -69,22 +80,6 @@ impl ClusterControl {
             }
         }
     }
-
-    /// The error of [`ClusterControl::ask`] for the same cause, if there is one.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn refusal(&self, failure: &Failure) -> Option<ControlError> {
-        let busy = |toggle: Toggle| Some(ControlError::Busy(toggle_name(toggle as i64)));
-        match failure {
-            Failure::NotLeader => {
-                Some(ControlError::NotLeader(self.role().map_or_else(String::new, role_name)))
-            }
-            Failure::Suspended => busy(Toggle::Suspend),
-            Failure::NotSuspended => busy(Toggle::Neutral),
-            Failure::Busy => Some(ControlError::Busy(String::new())),
-            _ => None,
-        }
-    }
 }
 
 /// The counters that a member had when a request began, the newest of a type last.
@@ -96,9 +91,9 @@ struct DriverCounters<'a> {
 }
 
 impl<'a> DriverCounters<'a> {
-    fn open(control: &'a ClusterControl, request: Request) -> Result<Self, ControlError> {
+    fn open(control: &'a ClusterControl, request: Request) -> Result<Self, RequestError> {
         if !control.is_alive(os::clock::now()) {
-            return Err(ControlError::Dead(control.path.clone()));
+            return Err(RequestError::Dead(control.path.clone()));
         }
         let (all, key) = (control.directory.counters(), control.cluster_id.to_le_bytes());
         let own =
@@ -109,7 +104,7 @@ impl<'a> DriverCounters<'a> {
         let writable =
             (!request.is_read_only()).then(|| DriverDirectory::open_writable(&control.path));
         let this = Self { control, writable: writable.transpose()?, counters };
-        this.is_running().then_some(this).ok_or(ControlError::NoMember(control.cluster_id))
+        this.is_running().then_some(this).ok_or(RequestError::NoMember(control.cluster_id))
     }
 
     fn newest(&self, type_id: CounterTypeId) -> Option<&(CounterRecord, CounterReader)> {

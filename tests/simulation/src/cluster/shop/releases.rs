@@ -10,7 +10,8 @@
 use std::collections::VecDeque;
 
 use archive::config::SyncLevel;
-use cluster::fingerprints::{CONTROL, Request, WAIT, Wait};
+use cluster::control::Request;
+use cluster::fingerprints::{WAIT, Wait};
 use runtime::Nanos;
 use runtime::random::Rng;
 use sim::World;
@@ -455,7 +456,7 @@ impl SimulationRun {
             // The other program may have answered, unless it has never had a quorum.
             _ if is_sound || is_settling => {
                 if is_complete && (release.target == Side::New || release.had_quorum) {
-                    let is_asked = self.ask_leader(CONTROL.type_id, Request::Confirm as i64);
+                    let is_asked = self.ask_leader(Request::Confirm);
                     lock(&self.oracle).totals.confirmations += u64::from(is_asked);
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster::transfer::{CONTROL_TYPE, encode_request};
+use cluster::control::{self, REQUEST};
 use cluster_client::{FixedCredentials, QueryAnswer, QueryClient, QueryFailure, QueryOptions};
 use coracle_simulation::cluster::FaultKind;
 use coracle_simulation::cluster::fixture::Fixture;
@@ -81,8 +81,8 @@ fn inject(fixture: &mut Fixture, fault: usize, rng: &mut Rng) -> TestResult {
         1 => fixture.freeze(leader, millis),
         2 => fixture.kill(leader),
         3 => {
-            let control = fixture.counter_on(fixture.host(leader), CONTROL_TYPE);
-            control.unwrap().set_release(encode_request(None).unwrap());
+            let control = fixture.counter_on(fixture.host(leader), REQUEST.type_id);
+            control.unwrap().set_release(control::Request::Transfer(None).word());
         }
         4 => fixture.others(&[follower]).into_iter().for_each(|other| {
             fixture.cut(other, follower);

@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use cluster::control::{Failure, REQUEST, RESULT, Request, last_reply};
 use cluster::counters::Gauge;
-use cluster::transfer::{CONTROL_TYPE, decode_result, encode_request};
 use cluster_client::{ClusterClient, EgressEvent, NoCredentials};
 use consensus::{MemberId, Toggle, TransferError};
 use memory::counters::Counter;
@@ -153,14 +153,18 @@ impl TestCluster {
     }
 
     fn request_transfer(&mut self, member: usize, to: Option<usize>) {
-        let request = encode_request(to.map(id)).unwrap();
-        self.counter(member, CONTROL_TYPE).unwrap().set_release(request);
+        let request = Request::Transfer(to.map(id)).word();
+        self.counter(member, REQUEST.type_id).unwrap().set_release(request);
     }
 
     fn await_result(&mut self, member: usize) -> Result<MemberId, TransferError> {
-        let control = self.counter(member, CONTROL_TYPE).unwrap();
-        self.until(|_| control.get() < 0);
-        decode_result(control.get()).unwrap()
+        let [request, result] =
+            [REQUEST, RESULT].map(|it| self.counter(member, it.type_id).unwrap());
+        self.until(|_| last_reply(request.get(), result.get()).is_some());
+        last_reply(request.get(), result.get()).unwrap().map(MemberId).map_err(|it| match it {
+            Failure::NotTransferred(error) => error,
+            other => panic!("{other}"),
+        })
     }
 
     fn transfer(&mut self, member: usize, to: Option<usize>) -> Result<MemberId, TransferError> {

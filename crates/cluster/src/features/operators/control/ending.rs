@@ -45,7 +45,7 @@ impl Execution {
             _ if !is_terminating => return unknown(Doubt::Ended),
             Some(QUORUM_ENDS..) => "the cluster",
             Some(_) => return unknown(Doubt::EndedAlone),
-            // Aeron and earlier versions do not tell who has confirmed the end.
+            // Aeron does not tell who has confirmed the end.
             None => "the member",
         };
         if self.request == Request::Abort {

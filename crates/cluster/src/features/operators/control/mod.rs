@@ -6,31 +6,32 @@
 //! effect is [`Failure::Unknown`].
 
 mod ending;
+mod mailbox;
+mod refusal;
 mod request;
 #[cfg(test)]
 mod tests;
 mod verdict;
 
 use consensus::{ChangeError, MemberChange, ModuleState, Toggle, TransferError};
+use wire::cluster::rules::FORMAT;
 use wire::counters::CounterTypeId;
 use wire::counters::table::CounterRow;
 
 pub use crate::features::members::overview::Part;
+pub use mailbox::{REQUEST, RESULT, Reply, last_reply};
+pub use refusal::Refusal;
 pub use request::Request;
 pub use verdict::{Done, Doubt, Failure, Verdict};
 
 use super::SUSPENSIONS;
 use crate::counters::Gauge;
-use crate::features::fingerprints::{self, Refusal};
-use crate::features::retention::counters::{
-    FOLLOWER_RESULT, FOLLOWER_TOGGLE, TOGGLE_NEUTRAL, TOGGLE_REQUESTED,
-};
-use crate::features::rules::{self, LimitError, SwitchError};
-use crate::features::{members, transfer};
+use crate::features::retention::counters::FOLLOWER_RESULT;
+use crate::features::{fingerprints, members, rules};
+use mailbox::Ticket;
+pub(crate) use mailbox::{COUNTERS as MAILBOX_COUNTERS, Requests};
 
 const NOT_TYPED: &str = "this member runs no typed service, or is still starting";
-const NO_SNAPSHOT: &str =
-    "the snapshot failed: `coracle errors` prints the causes on each member's host";
 const DROPPED: &str = "the leader has dropped the request: repeat it";
 
 /// The counters of a member, which may run Aeron. They keep their last values when it ends.
@@ -60,10 +61,16 @@ pub struct Execution {
     committed: i64,
     snapshots: i64,
     suspensions: Option<i64>,
+    /// `None` for a request of the control toggle.
+    ticket: Option<Ticket>,
 }
 
 fn gauge(counters: &dyn Counters, gauge: Gauge) -> Option<i64> {
     counters.get(gauge.type_id())
+}
+
+fn has(counters: &dyn Counters, row: &CounterRow) -> bool {
+    counters.get(row.type_id).is_some()
 }
 
 fn toggle_is(counters: &dyn Counters, toggle: Toggle) -> bool {
@@ -97,7 +104,8 @@ impl Execution {
             && !toggle_is(counters, Toggle::Shutdown);
         let request = match request {
             Request::Shutdown if is_trial => Request::Snapshot,
-            Request::Snapshot if counters.get(rules::RULES.type_id).is_some() => {
+            // A member of an earlier build gets the toggle, and so all members take the snapshot.
+            Request::Snapshot if has(counters, rules::RULES) && has(counters, REQUEST) => {
                 Request::FollowerSnapshot
             }
             other => other,
@@ -109,6 +117,7 @@ impl Execution {
             committed: gauge(counters, Gauge::CommitPosition).unwrap_or(0),
             snapshots: gauge(counters, Gauge::SnapshotCount).unwrap_or(0),
             suspensions: counters.get(SUSPENSIONS.type_id),
+            ticket: None,
         };
         if !this.join_ending(counters) {
             this.write(counters).map_err(Err)?;
@@ -116,13 +125,17 @@ impl Execution {
         Ok(this)
     }
 
-    fn write(&self, counters: &mut dyn Counters) -> Result<(), Failure> {
+    fn write(&mut self, counters: &mut dyn Counters) -> Result<(), Failure> {
         let toggle = gauge(counters, Gauge::ControlToggle).unwrap_or(0);
         if toggle == Toggle::Inactive as i64 {
             return Err(Failure::NotLeader);
         }
         let Some(wanted) = self.request.toggle() else {
-            return self.write_to_feature(counters, toggle);
+            if self.request == Request::FollowerSnapshot && toggle == Toggle::Suspend as i64 {
+                return Err(self.suspension_as_obstacle());
+            }
+            self.ticket = Some(Ticket::submit(self.request, counters)?);
+            return Ok(());
         };
         let is_resume = self.request == Request::Resume;
         let expected = if is_resume { Toggle::Suspend } else { Toggle::Neutral } as i64;
@@ -148,22 +161,6 @@ impl Execution {
         }
     }
 
-    fn write_to_feature(&self, counters: &mut dyn Counters, toggle: i64) -> Result<(), Failure> {
-        let (row, value, lack) = feature_counter(self.request);
-        let old = counters.get(row.type_id).ok_or(Failure::Unsupported(lack))?;
-        let is_free = match self.request {
-            Request::FollowerSnapshot if toggle == Toggle::Suspend as i64 => {
-                return Err(self.suspension_as_obstacle());
-            }
-            // If the earlier request has too old a result, `poll` makes another one.
-            Request::FollowerSnapshot if old == TOGGLE_REQUESTED => return Ok(()),
-            Request::FollowerSnapshot if old != TOGGLE_NEUTRAL => return Err(Failure::NotLeader),
-            Request::FollowerSnapshot => true,
-            _ => old <= 0,
-        };
-        (is_free && counters.replace(row.type_id, old, value)).then_some(()).ok_or(Failure::Busy)
-    }
-
     /// `None` while the request is under way.
     pub fn poll(&mut self, counters: &mut dyn Counters) -> Option<Verdict> {
         let verdict = self.judge(counters)?;
@@ -180,13 +177,12 @@ impl Execution {
 
     /// The member changes its counters meanwhile. So a result is read first, and then whether an
     /// election or the member's end casts doubt on it.
-    fn judge(&self, counters: &mut dyn Counters) -> Option<Verdict> {
+    fn judge(&mut self, counters: &mut dyn Counters) -> Option<Verdict> {
         let verdict = match self.request {
             Request::Shutdown | Request::Abort => return self.judge_ending(counters),
             Request::Suspend | Request::Resume => self.judge_suspension(counters),
             Request::Snapshot => self.judge_snapshot(counters),
-            Request::FollowerSnapshot => self.judge_follower_snapshot(counters),
-            _ => self.judge_by_feature(counters),
+            _ => self.ticket?.poll(counters).and_then(|reply| self.judge_reply(reply, counters)),
         };
         let is_deposed = toggle_is(counters, Toggle::Inactive) || self.has_seen_election(counters);
         match verdict {
@@ -214,7 +210,7 @@ impl Execution {
         let is_dropped = toggle_is(counters, untouched);
         let is_committed = match self.suspensions {
             Some(_) => counters.get(SUSPENSIONS.type_id) > self.suspensions,
-            // Aeron and earlier versions do not tell where the action is in the log.
+            // Aeron does not tell where the action is in the log.
             None => {
                 gauge(counters, Gauge::ModuleState) == Some(state as i64)
                     && gauge(counters, Gauge::CommitPosition) > Some(self.committed)
@@ -240,19 +236,15 @@ impl Execution {
             None if gauge(counters, Gauge::SnapshotCount) > Some(self.snapshots) => {
                 done("snapshot taken", 0)
             }
-            _ => failed(NO_SNAPSHOT),
+            _ => Some(Err(Failure::Declined(Refusal::NoSnapshot))),
         }
     }
 
-    fn judge_follower_snapshot(&self, counters: &mut dyn Counters) -> Option<Verdict> {
-        counters.get(FOLLOWER_TOGGLE.type_id).filter(|it| *it == TOGGLE_NEUTRAL)?;
-        let position = match counters.get(FOLLOWER_RESULT.type_id)? {
-            ..0 => return failed(NO_SNAPSHOT),
-            0 => return unknown(Doubt::Election),
-            position => position,
-        };
+    fn judge_follower_snapshot(&mut self, counters: &mut dyn Counters) -> Option<Verdict> {
+        let position = counters.get(FOLLOWER_RESULT.type_id)?;
+        // It was begun for an earlier request. If the counter is busy, the next poll asks again.
         if position <= self.committed {
-            counters.replace(FOLLOWER_TOGGLE.type_id, TOGGLE_NEUTRAL, TOGGLE_REQUESTED);
+            self.ticket = Ticket::submit(self.request, counters).ok().or(self.ticket);
             return None;
         }
         let taken_by = match gauge(counters, Gauge::SnapshotResult) == Some(position) {
@@ -262,65 +254,30 @@ impl Execution {
         done(format!("snapshot at {position} taken by {taken_by}"), position)
     }
 
-    /// These features replace the request by its result, once the services have executed it.
-    fn judge_by_feature(&self, counters: &dyn Counters) -> Option<Verdict> {
-        let (row, wanted, _) = feature_counter(self.request);
-        let value = counters.get(row.type_id).filter(|it| *it != wanted)?;
-        match self.request {
-            _ if value > 0 => unknown(Doubt::Overtaken),
-            Request::Transfer(_) => match transfer::decode_result(value)? {
-                Ok(leader) => {
-                    done(format!("member {} leads the cluster", leader.0), leader.0.into())
-                }
-                Err(TransferError::NoNewLeader) => unknown(Doubt::NoNewLeader),
-                Err(error) => Some(Err(Failure::NotTransferred(error))),
-            },
-            Request::ChangeMembers(change) => match (members::decode_result(value)?, change) {
-                (Ok(()), MemberChange::Add(id)) => {
-                    done(format!("member {} votes once it has caught up", id.0), 0)
-                }
-                (Ok(()), MemberChange::Remove(id)) => done(format!("member {} leaves", id.0), 0),
-                (Err(ChangeError::NotLeader), _) => unknown(Doubt::Election),
-                (Err(error), _) => Some(Err(Failure::NotChanged(error))),
-            },
-            Request::Switch(_) => match SwitchError::result_of(value)? {
-                Ok(()) => rules_overview(counters),
-                Err(SwitchError::NotLeader) => unknown(Doubt::Election),
-                Err(error) => Some(Err(Failure::NotSwitched(error))),
-            },
-            Request::Fingerprints(request) => match Refusal::result_of(value)? {
-                Ok(()) => done(request.result(), 0),
-                Err(Refusal::NotLeader) => unknown(Doubt::Election),
-                Err(refusal) => failed(refusal),
-            },
-            _ => match LimitError::result_of(value)? {
-                Ok(()) => limits_overview(counters),
-                Err(LimitError::NotLeader) => unknown(Doubt::Election),
-                Err(error) => failed(error),
-            },
+    fn judge_reply(&mut self, reply: Reply, counters: &mut dyn Counters) -> Option<Verdict> {
+        match (reply, self.request) {
+            (Err(Failure::NotTransferred(TransferError::NoNewLeader)), _) => {
+                unknown(Doubt::NoNewLeader)
+            }
+            // The member has led when the request was made.
+            (Err(Failure::NotChanged(ChangeError::NotLeader)), _)
+            | (Err(Failure::Declined(Refusal::NotLeader)), _) => unknown(Doubt::Election),
+            (Err(failure), _) => Some(Err(failure)),
+            (Ok(id), Request::Transfer(_)) => {
+                done(format!("member {id} leads the cluster"), id.into())
+            }
+            (Ok(_), Request::ChangeMembers(MemberChange::Add(id))) => {
+                done(format!("member {} votes once it has caught up", id.0), 0)
+            }
+            (Ok(_), Request::ChangeMembers(MemberChange::Remove(id))) => {
+                done(format!("member {} leaves", id.0), 0)
+            }
+            (Ok(_), Request::FollowerSnapshot) => self.judge_follower_snapshot(counters),
+            (Ok(_), Request::Activate) => done(format!("format {FORMAT} is in force"), 0),
+            (Ok(_), Request::Confirm) => done("the state is confirmed, and the cluster answers", 0),
+            (Ok(_), Request::Switch(_)) => rules_overview(counters),
+            (Ok(_), _) => limits_overview(counters),
         }
-    }
-}
-
-/// For a request that does not use the control toggle: its counter, its value there, and what the
-/// lack of that counter means.
-fn feature_counter(request: Request) -> (&'static CounterRow, i64, &'static str) {
-    let earlier = "this member runs Aeron or an earlier Coracle, which lack this request";
-    match request {
-        Request::Transfer(to) => {
-            (transfer::CONTROL, transfer::encode_request(to).unwrap_or(i64::MAX), earlier)
-        }
-        Request::ChangeMembers(change) => {
-            (members::CONTROL, members::encode_request(change), earlier)
-        }
-        Request::Switch(number) => (rules::CONTROL, number.into(), NOT_TYPED),
-        Request::SetLimit(packed) => (rules::LIMIT_CONTROL, packed, NOT_TYPED),
-        Request::Fingerprints(request) => (
-            fingerprints::CONTROL,
-            request as i64,
-            "this member has no service with a state hash, runs an earlier Coracle, or is starting",
-        ),
-        _ => (FOLLOWER_TOGGLE, TOGGLE_REQUESTED, earlier),
     }
 }
 
@@ -329,12 +286,15 @@ fn answer_at_once(request: Request, counters: &dyn Counters) -> Option<Verdict> 
     let unsupported = |text| Some(Err(Failure::Unsupported(text)));
     match request {
         Request::Rules | Request::Switch(_) | Request::Limits | Request::SetLimit(_)
-            if counters.get(rules::CONTROL.type_id).is_none() =>
+            if !has(counters, rules::RULES) =>
         {
             unsupported(NOT_TYPED)
         }
-        Request::Limits | Request::SetLimit(_) if counters.get(rules::LIMITS.type_id).is_none() => {
-            unsupported("this member has no limits in its log: upgrade it")
+        Request::Limits | Request::SetLimit(_) if !has(counters, rules::LIMITS) => {
+            unsupported(NOT_TYPED)
+        }
+        Request::Activate | Request::Confirm if !has(counters, fingerprints::FORMAT) => {
+            unsupported("this member has no service with a state hash, or is still starting")
         }
         Request::Rules => rules_overview(counters),
         // The service has executed that switch, and no switch goes back.
@@ -346,7 +306,10 @@ fn answer_at_once(request: Request, counters: &dyn Counters) -> Option<Verdict> 
             || unsupported("this member runs Aeron, or is still starting"),
             |table| done(table, 0),
         ),
-        Request::ChangeMembers(change) if members::encode_request(change) <= 0 => {
+        Request::Transfer(Some(id))
+        | Request::ChangeMembers(MemberChange::Add(id) | MemberChange::Remove(id))
+            if id.0 < 0 =>
+        {
             unsupported("a member id is not negative")
         }
         _ => None,

@@ -1,13 +1,10 @@
-//! [`Request`]: what an operator asks of a cluster, and its forms in a toggle and on the wire.
+//! [`Request`]: what an operator asks of a cluster, and its forms in counters and on the wire.
 
 use consensus::{MemberChange, MemberId, Toggle};
 use wire::cluster::operator::Command;
 
-use crate::features::fingerprints;
-
 /// A command of docs/operating/control.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs)] // The names of the commands.
 pub enum Request {
     Suspend,
@@ -26,7 +23,10 @@ pub enum Request {
     Limits,
     /// The value is from [`Limit::pack`](wire::cluster::rules::Limit::pack).
     SetLimit(i64),
-    Fingerprints(fingerprints::Request),
+    /// Puts the newest format in force.
+    Activate,
+    /// Accepts the state of a quorum that has no witness.
+    Confirm,
     /// Only shows the members.
     Members,
     /// Done once the log wants the change. [`Request::Members`] shows when it is complete.
@@ -68,8 +68,8 @@ impl Request {
             Self::Switch(rules) => (Command::Rules, rules),
             Self::Limits => Command::of_limits(0),
             Self::SetLimit(packed) => Command::of_limits(packed),
-            Self::Fingerprints(fingerprints::Request::Activate) => (Command::Activate, -1),
-            Self::Fingerprints(fingerprints::Request::Confirm) => (Command::Confirm, -1),
+            Self::Activate => (Command::Activate, -1),
+            Self::Confirm => (Command::Confirm, -1),
             Self::Members => (Command::Members, -1),
             Self::ChangeMembers(MemberChange::Add(id)) => (Command::AddMember, id.0),
             Self::ChangeMembers(MemberChange::Remove(id)) => (Command::RemoveMember, id.0),
@@ -78,6 +78,19 @@ impl Request {
                 (row.map_or(Command::FollowerSnapshot, |it| it.2), -1)
             }
         }
+    }
+
+    /// Its value in the counter [`REQUEST`](super::REQUEST).
+    #[must_use]
+    pub fn word(self) -> i64 {
+        let (command, argument) = self.command();
+        i64::from(command.code()) << 32 | i64::from(argument.cast_unsigned())
+    }
+
+    /// The reverse of [`Self::word`], for the requests that a feature executes.
+    pub(super) fn of_word(word: i64) -> Option<Self> {
+        let request = Self::of_command(Command::from_code((word >> 32) as i32), word as i32)?;
+        (request.toggle().is_none() && !request.is_read_only()).then_some(request)
     }
 
     /// The reverse of [`Self::command`].
@@ -91,8 +104,8 @@ impl Request {
             }
             (Command::Rules, _) if argument > 0 => Self::Switch(argument),
             (Command::Rules, _) => Self::Rules,
-            (Command::Activate, _) => Self::Fingerprints(fingerprints::Request::Activate),
-            (Command::Confirm, _) => Self::Fingerprints(fingerprints::Request::Confirm),
+            (Command::Activate, _) => Self::Activate,
+            (Command::Confirm, _) => Self::Confirm,
             (Command::Members, _) => Self::Members,
             (Command::AddMember, _) => Self::ChangeMembers(MemberChange::Add(MemberId(argument))),
             (Command::RemoveMember, _) => {

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use consensus::MemberId;
+use runtime::Nanos;
 
 use super::super::{ALL_END, ENDING, QUORUM_ENDS};
 use super::*;
@@ -16,8 +17,8 @@ const CHANGES: [Request; 11] = [
     Request::Transfer(Some(MemberId(1))),
     Request::Switch(2),
     Request::SetLimit(1 << 40),
-    Request::Fingerprints(fingerprints::Request::Activate),
-    Request::Fingerprints(fingerprints::Request::Confirm),
+    Request::Activate,
+    Request::Confirm,
 ];
 
 #[derive(Clone, Debug, PartialEq)]
@@ -55,10 +56,10 @@ impl Leader {
     /// A leader whose state allows the request.
     fn ready_for(request: Request) -> Self {
         let mut this = Self::of_aeron();
-        let controls = [transfer::CONTROL, rules::CONTROL, rules::LIMIT_CONTROL, rules::LIMITS];
-        let others = [fingerprints::CONTROL, FOLLOWER_RESULT, SUSPENSIONS, ENDING];
-        controls.into_iter().chain(others).for_each(|row| _ = this.set(row, 0));
-        this.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL).show(Gauge::SnapshotResult, 0);
+        let features = [rules::RULES, rules::LIMITS, fingerprints::FORMAT, FOLLOWER_RESULT];
+        let others = [REQUEST, RESULT, SUSPENSIONS, ENDING];
+        features.into_iter().chain(others).for_each(|row| _ = this.set(row, 0));
+        this.show(Gauge::SnapshotResult, 0);
         if request == Request::Resume {
             this.set(SUSPENSIONS, 1).enter(ModuleState::Suspended, Toggle::Suspend);
         }
@@ -77,6 +78,13 @@ impl Leader {
 
     fn enter(&mut self, state: ModuleState, toggle: Toggle) -> &mut Self {
         self.show(Gauge::ModuleState, state as i64).show(Gauge::ControlToggle, toggle as i64)
+    }
+
+    /// What a pass of the member does with the two counters.
+    fn pass(&mut self, requests: &mut Requests, millis: i64) -> &mut Self {
+        let request = self.values[&REQUEST.type_id.0];
+        let request = requests.take(request).unwrap_or(request);
+        self.set(RESULT, requests.result(Nanos::from_millis(millis))).set(REQUEST, request)
     }
 
     fn end(&mut self) -> &mut Self {
@@ -141,11 +149,15 @@ fn an_election_or_the_end_of_the_member_leaves_each_outcome_unknown() {
         assert_eq!(execution.poll(&mut leader), None, "{request:?}");
         let ended = text(execution.poll(leader.clone().end()));
         assert!(ended.starts_with("error: the outcome is unknown"), "{request:?}: {ended}");
-        // It leads again, and has forgotten the request.
-        leader = Leader::ready_for(request);
-        leader.show(Gauge::ElectionCount, 2).set(rules::CONTROL, -1).set(rules::LIMIT_CONTROL, -1);
-        leader.set(fingerprints::CONTROL, -1);
-        leader.set(transfer::CONTROL, -(TransferError::NoNewLeader as i64));
+        // It leads again, and has given the request up.
+        let requests = &mut Requests::default();
+        leader.pass(requests, 0).show(Gauge::ElectionCount, 2);
+        let failure = match request {
+            Request::Transfer(_) => Failure::NotTransferred(TransferError::NoNewLeader),
+            _ => Failure::Declined(Refusal::NotLeader),
+        };
+        requests.finish(request, &Err(failure));
+        leader.pass(requests, 1).enter(ModuleState::Active, Toggle::Neutral);
         let deposed = text(execution.poll(&mut leader));
         assert!(deposed.starts_with("error: the outcome is unknown"), "{request:?}: {deposed}");
     }
@@ -173,14 +185,62 @@ fn a_shutdown_outlasts_the_followers_and_needs_its_snapshot() {
 
 #[test]
 fn a_snapshot_from_before_the_request_does_not_count() {
-    let mut leader = Leader::ready_for(Request::FollowerSnapshot);
-    leader.set(FOLLOWER_TOGGLE, TOGGLE_REQUESTED);
-    let mut execution = Execution::begin(Request::FollowerSnapshot, &mut leader).unwrap();
-    leader.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL).set(FOLLOWER_RESULT, COMMITTED - 64);
-    assert_eq!(execution.poll(&mut leader), None);
-    assert_eq!(leader.get(FOLLOWER_TOGGLE.type_id), Some(TOGGLE_REQUESTED));
-    leader.set(FOLLOWER_TOGGLE, TOGGLE_NEUTRAL).set(FOLLOWER_RESULT, COMMITTED + 64);
+    let (request, requests) = (Request::FollowerSnapshot, &mut Requests::default());
+    assert!(requests.begin(request));
+    let (mut execution, mut leader) = begun(request);
+    for (millis, position) in [(100, COMMITTED - 64), (200, COMMITTED + 64)] {
+        assert_eq!(execution.poll(&mut leader), None);
+        assert_eq!(leader.get(REQUEST.type_id), Some(request.word()));
+        leader.pass(requests, millis).set(FOLLOWER_RESULT, position);
+        requests.finish(request, &Ok(0));
+        leader.pass(requests, millis);
+    }
     assert_eq!(execution.poll(&mut leader).unwrap().unwrap().number, COMMITTED + 64);
+}
+
+#[test]
+fn a_request_that_waits_holds_up_only_those_of_its_kind() {
+    let (mut first, mut leader) = begun(Request::Switch(2));
+    let requests = &mut Requests::default();
+    let mut second = Execution::begin(Request::Switch(3), leader.pass(requests, 0)).unwrap();
+    let mut other = Execution::begin(Request::Confirm, leader.pass(requests, 1)).unwrap();
+    assert_eq!(second.poll(leader.pass(requests, 2)), Some(Err(Failure::Busy)));
+    assert_eq!(requests.under_way(), [Request::Switch(2), Request::Confirm]);
+    requests.finish(Request::Confirm, &Ok(0));
+    requests.finish(Request::Switch(2), &Err(Failure::Declined(Refusal::Lacking(1))));
+    assert!(other.poll(leader.pass(requests, 100)).unwrap().is_ok());
+    assert_eq!(first.poll(leader.pass(requests, 101)), None);
+    assert!(text(first.poll(leader.pass(requests, 200))).contains("of member 1 lacks these rules"));
+}
+
+#[test]
+fn an_operator_who_has_missed_its_result_does_not_take_that_of_another() {
+    let (request, requests) = (Request::Activate, &mut Requests::default());
+    let (mut late, mut leader) = begun(request);
+    leader.pass(requests, 0);
+    requests.finish(request, &Err(Failure::Declined(Refusal::FormatLacking(2))));
+    let mut next = Execution::begin(request, leader.pass(requests, 0)).unwrap();
+    leader.pass(requests, 100);
+    requests.finish(request, &Ok(0));
+    assert!(next.poll(leader.pass(requests, 100)).unwrap().is_ok());
+    assert_eq!(late.poll(&mut leader), unknown(Doubt::Overtaken));
+}
+
+#[test]
+fn a_member_of_an_earlier_build_gets_the_toggle_or_nothing() {
+    for request in CHANGES {
+        let mut leader = Leader::ready_for(request);
+        leader.values.retain(|id, _| ![REQUEST, RESULT].iter().any(|row| row.type_id.0 == *id));
+        assert!(text(Execution::begin(Request::Rules, &mut leader).err()).contains("in force"));
+        let before = leader.clone();
+        match (Execution::begin(request, &mut leader), request.toggle()) {
+            (Ok(_), Some(toggle)) => assert!(toggle_is(&leader, toggle)),
+            (begun, _) => {
+                assert!(text(begun.err()).contains("use the `coracle` of that build"));
+                assert_eq!((leader, request.toggle()), (before, None));
+            }
+        }
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use consensus::{ChangeError, TransferError};
 use runtime::Nanos;
 use wire::cluster::operator::Outcome;
 
-use crate::features::rules::SwitchError;
+use super::Refusal;
 
 /// What has become of a request.
 pub type Verdict = Result<Done, Failure>;
@@ -41,7 +41,7 @@ pub enum Failure {
     #[error("leadership is not transferred: {0}")]
     NotTransferred(TransferError),
     #[error("{0}")]
-    NotSwitched(SwitchError),
+    Declined(Refusal),
     #[error("the members are not changed: {0}")]
     NotChanged(ChangeError),
     #[error("the outcome is unknown: {0}")]
@@ -92,10 +92,9 @@ impl Failure {
             | Self::Unsupported(_)
             | Self::Refused(_) => Outcome::Refused,
             Self::NotChanged(error) if error.may_pass() => Outcome::Refused,
-            Self::Failed(_)
-            | Self::NotTransferred(_)
-            | Self::NotSwitched(_)
-            | Self::NotChanged(_) => Outcome::Failed,
+            Self::Failed(_) | Self::NotTransferred(_) | Self::Declined(_) | Self::NotChanged(_) => {
+                Outcome::Failed
+            }
             Self::Unknown(_) => Outcome::InDoubt,
         }
     }
