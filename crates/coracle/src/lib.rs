@@ -221,7 +221,7 @@ pub mod cluster_control {
 pub mod cluster_service {
     pub use cluster_service::{Config, RESTART_NEEDED};
 
-    /// Calls a service as a cluster would: see docs/services/testing.md.
+    /// Calls a service as a cluster would: see docs/bytes/testing.md.
     pub mod testing {
         pub use cluster_service::snapshot::PendingSnapshot;
         pub use cluster_service::testing::TestCluster;
