@@ -6,6 +6,7 @@
 //! and the program lacks.
 
 pub mod aeron;
+mod deleted;
 mod file;
 
 use std::collections::BTreeMap;

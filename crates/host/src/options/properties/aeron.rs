@@ -6,6 +6,7 @@
 use runtime::config::variable_name;
 use runtime::event_log::EventOptions;
 
+use super::deleted::{DELETED, successor};
 use crate::options::gateway_options::GatewayOptions;
 use crate::options::node_configuration::run_options::RunOptions;
 
@@ -295,7 +296,7 @@ impl Program {
     /// applications, such as a node's TOML file. There, every name that neither Aeron nor Coracle
     /// has is unknown, whatever it begins with.
     pub(crate) fn strict_treatment(&self, name: &str, value: &str) -> Treatment {
-        if is_known(name) {
+        if is_known(name) || successor(name).is_some() {
             self.treatment(name, value)
         } else {
             Treatment::Unknown(most_similar(name))
@@ -306,11 +307,15 @@ impl Program {
     /// the environment too.
     pub(super) fn unsupported_names(&self) -> Vec<&'static str> {
         let own = names(self.refused).chain(names(self.without_effect));
+        let own = own.chain(DELETED.map(|row| row.0));
         own.chain(self.parts.iter().flat_map(|part| part.unsupported_names())).collect()
     }
 
     /// What the program does with an option that it does not have.
     pub(super) fn treatment(&self, name: &str, value: &str) -> Treatment {
+        if let Some(successor) = successor(name) {
+            return Treatment::Refuse(successor);
+        }
         let mut by_parts = self.parts.iter().map(|part| part.treatment(name, value));
         let is_reported = |it: &Treatment| matches!(it, Treatment::Warn(_) | Treatment::Refuse(_));
         if let Some(treatment) = by_parts.find(is_reported) {
