@@ -36,7 +36,7 @@ pub use cluster_client::FeedPlace;
 pub use container::config::Config;
 pub use container::mark::MarkFileError;
 pub use container::service_client::ServiceClient;
-pub use container::{Container, RESTART_NEEDED};
+pub use container::Container;
 pub use deduplication::{Admission, Deduplication, DeduplicationLimits};
 pub use interface::message_claim::MessageClaim;
 pub use interface::query::{Query, QueryError};

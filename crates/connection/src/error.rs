@@ -16,6 +16,9 @@ pub enum ConnectionError {
     /// The list of members or an option is invalid. The text names the value and the rule.
     #[error("{0}")]
     InvalidArgument(String),
+    /// The name of no member could be resolved.
+    #[error("no member has an address: {failures}")]
+    Unresolved { failures: String },
     /// No session was opened within the connect timeout.
     #[error("cannot connect to the cluster within {waited:?}: {cause}")]
     ConnectTimeout { waited: Duration, cause: String },

@@ -175,7 +175,7 @@ impl LocalEndpoint {
         if addresses.found.is_empty() {
             addresses.failures.sort();
             let failures = addresses.failures.join("; ");
-            return Err(ConnectionError::Failed(format!("no member has an address: {failures}")));
+            return Err(ConnectionError::Unresolved { failures });
         }
         Ok(Self::RouteTo(RefCell::new(addresses)))
     }

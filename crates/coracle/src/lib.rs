@@ -219,7 +219,7 @@ pub mod cluster_control {
 
 /// The options of a [`ServiceContainer`], and tests of a service without a cluster.
 pub mod cluster_service {
-    pub use cluster_service::{Config, RESTART_NEEDED};
+    pub use cluster_service::Config;
 
     /// Calls a service as a cluster would: see docs/bytes/testing.md.
     pub mod testing {
@@ -314,7 +314,7 @@ pub mod runtime {
 
     /// Options by their property names.
     pub mod config {
-        pub use runtime::config::{OptionRow, SettingError};
+        pub use runtime::config::{InvalidValue, OptionRow, SettingError};
     }
 
     /// The key with which a client has connected.

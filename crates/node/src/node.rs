@@ -409,6 +409,7 @@ fn node_halt(part: &Part, halt: Halt) -> Halt {
             Halt::Failed(format!("{} ended before the node", part.display_name()))
         }
         (_, Halt::Failed(cause)) => Halt::Failed(format!("{}: {cause}", part.display_name())),
+        (_, halt @ (Halt::RestartNeeded | Halt::Overtaken)) => halt,
     }
 }
 

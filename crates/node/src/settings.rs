@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use cluster::members::{self, ClusterMember, MembersError};
 use consensus::MemberId;
-use runtime::config::SettingError;
+use runtime::config::{InvalidValue, SettingError};
 use runtime::idle::IdleStrategy;
 use wire::position::is_term_length;
 
@@ -108,12 +108,12 @@ impl Idle {
 macro_rules! impl_from_str {
     ($($Type:ident: $expected:literal { $($word:literal => $variant:ident),* $(,)? })*) => {$(
         impl FromStr for $Type {
-            type Err = String;
+            type Err = InvalidValue;
 
-            fn from_str(text: &str) -> Result<Self, String> {
+            fn from_str(text: &str) -> Result<Self, InvalidValue> {
                 match text {
                     $($word => Ok(Self::$variant),)*
-                    _ => Err(format!("{text} is not one of {}", $expected)),
+                    _ => Err(InvalidValue(format!("{text} is not one of {}", $expected))),
                 }
             }
         }

@@ -51,6 +51,21 @@ pub enum Halt {
     /// The agent cannot continue. Holds the cause, for the log and the exit code.
     #[error("failed: {0}")]
     Failed(String),
+    /// A service has to start again from another snapshot, and has no `new_instance`. Launch its
+    /// node or container again.
+    #[error(
+        "this member has fetched a snapshot from another member, or has given up a damaged \
+         snapshot or a doubtful state: start the service again, or implement \
+         ClusteredService::new_instance"
+    )]
+    RestartNeeded,
+    /// A backup or standby that keeps a period cannot continue its log. A new copy in the same
+    /// directory would delete the points of that period.
+    #[error(
+        "all members have deleted the log that follows this copy: keep it, and begin another one \
+         in an empty directory"
+    )]
+    Overtaken,
 }
 
 /// A component that one thread, or the simulator, runs in passes. It never blocks.

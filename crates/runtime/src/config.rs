@@ -84,6 +84,17 @@ pub enum SettingError {
     },
 }
 
+/// Why a text is not a value of a type: the rule that the text breaks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidValue(pub String);
+
+impl From<InvalidValue> for String {
+    fn from(error: InvalidValue) -> Self {
+        error.0
+    }
+}
+
 /// The environment variable of a property: upper case, dots as underscores.
 #[must_use]
 pub fn variable_name(property: &str) -> String {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use wire::uri::{ChannelUri, key};
 
-use crate::config::Setting;
+use crate::config::{InvalidValue, Setting};
 
 /// Maximum length of the name of a key.
 pub const NAME_LENGTH_MAX: usize = 64;
@@ -42,12 +42,12 @@ impl Role {
 }
 
 impl FromStr for Role {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let role = Self::ALL.iter().find(|role| role.word().eq_ignore_ascii_case(text));
-        role.copied()
-            .ok_or_else(|| "expected member, client, gateway, backup or operator".to_string())
+        let rule = "expected member, client, gateway, backup or operator";
+        role.copied().ok_or_else(|| InvalidValue(rule.to_string()))
     }
 }
 
@@ -63,18 +63,19 @@ impl Identity {
     ///
     /// # Errors
     /// The rule that the name breaks.
-    pub fn new(role: Role, name: &str) -> Result<Self, String> {
+    pub fn new(role: Role, name: &str) -> Result<Self, InvalidValue> {
         let is_valid = name.len() <= NAME_LENGTH_MAX
             && name.starts_with(|it: char| it.is_ascii_alphanumeric())
             && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.@".contains(it));
         if !is_valid {
-            return Err(format!(
+            return Err(InvalidValue(format!(
                 "name {name:?}: expected 1 to {NAME_LENGTH_MAX} ASCII letters, digits or -_.@, \
                  beginning with a letter or digit"
-            ));
+            )));
         }
         if member_id_in(name).is_some() != (role == Role::Member) {
-            return Err(format!("name {name}: members, and only they, have names like member-0"));
+            let rule = "members, and only they, have names like member-0";
+            return Err(InvalidValue(format!("name {name}: {rule}")));
         }
         Ok(Self { role, text: format!("{}:{name}", role.word()).into() })
     }
@@ -117,10 +118,10 @@ fn member_id_in(name: &str) -> Option<i32> {
 }
 
 impl FromStr for Identity {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (role, name) = text.split_once(':').ok_or("expected ROLE:NAME")?;
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
+        let (role, name) = text.split_once(':').ok_or_else(|| InvalidValue("expected ROLE:NAME".to_string()))?;
         Self::new(role.parse()?, name)
     }
 }

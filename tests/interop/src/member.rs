@@ -69,8 +69,8 @@ impl Agent for NamedAgent {
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         self.0.do_work(now).map_err(|halt| match halt {
-            Halt::Terminated => Halt::Terminated,
             Halt::Failed(cause) => Halt::Failed(format!("{}: {cause}", self.0.name())),
+            other => other,
         })
     }
 

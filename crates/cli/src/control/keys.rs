@@ -6,6 +6,7 @@ mod helm;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use runtime::config::InvalidValue;
 use runtime::identity::{Identity, Role};
 use security::IssuedKey;
 use serde_json::json;
@@ -116,7 +117,7 @@ fn now_s() -> i64 {
     os::clock::now().epoch_millis() / 1000
 }
 
-fn member_identities(count: u8) -> Result<Vec<Identity>, String> {
+fn member_identities(count: u8) -> Result<Vec<Identity>, InvalidValue> {
     (0..count).map(|id| Identity::new(Role::Member, &format!("member-{id}"))).collect()
 }
 

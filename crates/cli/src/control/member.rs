@@ -81,7 +81,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn is_unresolved(error: &Failure) -> bool {
-    error.to_string().contains("no member has an address")
+    matches!(error.downcast_ref(), Some(connection::ConnectionError::Unresolved { .. }))
 }
 
 fn part_of(members: &[(MemberId, Part)], id: MemberId) -> Part {

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster::cluster_backup::{self, Keep, OVERTAKEN};
+use cluster::cluster_backup::{self, Keep};
 use cluster::recording_log;
 use coracle::{Encryption, NodeOptions};
 use host::backup::Directories;
@@ -208,7 +208,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let (options, has_uploads) = ((config.clone(), backup.clone()), uploads.is_some());
         match run_agent(arguments, options, (damage, uploads), &stop) {
             // A repair names recordings of the present copy.
-            Err(cause) if damage.is_empty() && cause.to_string().contains(OVERTAKEN) => {
+            Err(cause) if damage.is_empty() && cause.downcast_ref() == Some(&Halt::Overtaken) => {
                 earlier::move_aside(&copy)?;
                 uploads = if has_uploads { connect()? } else { None };
             }
@@ -258,7 +258,7 @@ fn run_agent(
             Err("interrupted: the copy may be incomplete, and the same command continues it".into())
         }
         Halt::Terminated => Ok(()),
-        failed @ Halt::Failed(_) => Err(failed.into()),
+        failed => Err(failed.into()),
     }
 }
 

@@ -61,12 +61,6 @@ use crate::snapshot::archive::SnapshotLoad;
 use crate::snapshot::files::SnapshotFiles;
 use crate::tables::Tables;
 
-/// The cause with which a container ends if its service has to start again from another snapshot,
-/// and has no [`ClusteredService::new_instance`].
-pub const RESTART_NEEDED: &str = "this member has fetched a snapshot from another member, or has \
-                                  given up a damaged snapshot or a doubtful state: start the \
-                                  service again, or implement ClusteredService::new_instance";
-
 /// Time limit for sending the last acknowledgements.
 const ENDING_TIMEOUT: Nanos = Nanos::from_secs(1);
 
@@ -229,7 +223,7 @@ impl Container {
                             self.tables = running.files.tables.take();
                             return Ok(self.restart(service, now));
                         }
-                        None => work = Err(failed(RESTART_NEEDED)),
+                        None => work = Err(Halt::RestartNeeded),
                     }
                 }
                 // The phase is kept even if the container halts: in the phase `Ended`, `on_close`

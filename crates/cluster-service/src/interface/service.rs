@@ -226,11 +226,11 @@ pub trait ClusteredService: Send {
     /// again from that snapshot: the container terminates this service, and continues with the
     /// returned one. The same follows a panic in `take_snapshot`.
     ///
-    /// With the default, `None`, the container ends with the error [`RESTART_NEEDED`]. A program
+    /// With the default, `None`, the container ends with [`Halt::RestartNeeded`]. A program
     /// whose `main` is `run_service` or `run_service_container` then restarts itself. Other
     /// programs have to launch the node or the container again.
     ///
-    /// [`RESTART_NEEDED`]: crate::RESTART_NEEDED
+    /// [`Halt::RestartNeeded`]: runtime::Halt::RestartNeeded
     fn new_instance(&self) -> Option<Box<dyn ClusteredService>> {
         None
     }

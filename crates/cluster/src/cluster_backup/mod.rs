@@ -73,11 +73,6 @@ use service_feed::{FeedOptions, ServiceFeed};
 /// This file is in a cluster directory while `coracle backup restore` fills the directory.
 pub const RESTORING_FILE_NAME: &str = "restore.incomplete";
 
-/// The cause with which a backup ends if it keeps a period, and cannot continue its log. A new copy
-/// in the same directory would delete the points of that period.
-pub const OVERTAKEN: &str = "all members have deleted the log that follows this copy: keep it, and \
-                             begin another one in an empty directory";
-
 /// Checks that no interrupted restore has left a part of a copy in this cluster directory.
 ///
 /// # Errors

@@ -35,7 +35,7 @@ use super::search::{Search, SearchContext};
 use super::service_feed::ServiceFeed;
 use super::source_end::SourceEnd;
 use super::term_scan::TermScan;
-use super::{Config, MEMBERS_FILE_NAME, OVERTAKEN, Report};
+use super::{Config, MEMBERS_FILE_NAME, Report};
 use crate::features::queries::standby::StandbyQueries;
 use crate::files::identity::{self, CopyIdentity};
 use crate::files::recording_log::RecordingLog;
@@ -147,8 +147,10 @@ impl SingleCopy {
 impl Running {
     pub(super) fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
         let result = self.run_pass(now);
-        if let Err(Halt::Failed(cause)) = &result {
-            self.ownership.mark_file.record_error(now, cause);
+        match &result {
+            Ok(_) | Err(Halt::Terminated) => {}
+            Err(Halt::Failed(cause)) => self.ownership.mark_file.record_error(now, cause),
+            Err(halt) => self.ownership.mark_file.record_error(now, &halt.to_string()),
         }
         result
     }
@@ -481,7 +483,7 @@ impl Running {
             && self.config.keeps_period()
             && self.feed.is_none()
         {
-            return Err(Halt::Failed(OVERTAKEN.to_string()));
+            return Err(Halt::Overtaken);
         }
         let is_hopeless = self.single_copy.is_some() && self.attempts.is_hopeless(error);
         if is_hopeless || matches!(error, BackupError::RecordingLog(_)) {

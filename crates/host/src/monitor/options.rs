@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use runtime::config::Setting;
+use runtime::config::{InvalidValue, Setting};
 
 /// What a monitor does. By default it writes events as text to standard error, and opens no port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,15 +30,15 @@ pub struct ListenAddress {
 }
 
 impl FromStr for ListenAddress {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         let (host, port) = text.rsplit_once(':').unwrap_or(("127.0.0.1", text));
         match port.parse() {
             Ok(port) if !host.is_empty() && !host.contains('/') => {
                 Ok(Self { host: host.to_string(), port })
             }
-            _ => Err("expected a port or HOST:PORT, such as 9880 or 0.0.0.0:9880".to_string()),
+            _ => Err(InvalidValue("expected a port or HOST:PORT, such as 9880 or 0.0.0.0:9880".into())),
         }
     }
 }
@@ -63,21 +63,21 @@ pub enum EventFormat {
 }
 
 impl FromStr for EventFormat {
-    type Err = String;
+    type Err = InvalidValue;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
         match text {
             "text" => Ok(Self::Text),
             "json" => Ok(Self::Json),
             "none" => Ok(Self::None),
-            _ => Err("expected text, json or none".to_string()),
+            _ => Err(InvalidValue("expected text, json or none".into())),
         }
     }
 }
 
 impl Setting for ListenAddress {
     fn parse(text: &str) -> Result<Self, String> {
-        text.parse()
+        Ok(text.parse()?)
     }
 
     fn show(&self) -> String {
@@ -87,7 +87,7 @@ impl Setting for ListenAddress {
 
 impl Setting for EventFormat {
     fn parse(text: &str) -> Result<Self, String> {
-        text.parse()
+        Ok(text.parse()?)
     }
 
     fn show(&self) -> String {
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     fn parse(text: &str) -> Result<String, String> {
-        text.parse::<ListenAddress>().map(|address| address.to_string())
+        Ok(text.parse::<ListenAddress>()?.to_string())
     }
 
     #[test]

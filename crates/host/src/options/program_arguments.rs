@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use clap::{Args as _, FromArgMatches as _};
-use cluster_service::RESTART_NEEDED;
+use runtime::Halt;
 use runtime::config::OptionRow;
 
 use crate::options::flags::{NodeFlags, PropertyFlags, has_extension};
@@ -131,8 +131,8 @@ pub(crate) fn exit_code(
 }
 
 /// Whether a program has ended only because its service has to start again from a snapshot.
-pub(crate) fn is_restart(error: &dyn std::error::Error) -> bool {
-    error.to_string().ends_with(RESTART_NEEDED)
+pub(crate) fn is_restart(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref() == Some(&Halt::RestartNeeded)
 }
 
 /// Executes the program of this process again. Returns only if that fails.

@@ -122,7 +122,7 @@ impl Archive {
         thread.stop();
         match thread.join() {
             Halt::Terminated => Ok(()),
-            failed @ Halt::Failed(_) => Err(failed),
+            failed => Err(failed),
         }
     }
 }

@@ -97,7 +97,7 @@ impl Driver {
             thread.stop();
             match thread.join() {
                 Halt::Terminated => {}
-                failed @ Halt::Failed(_) => result = Err(failed),
+                failed => result = Err(failed),
             }
         }
         result

@@ -271,13 +271,14 @@ impl Node {
             // When a part fails, the parts that depend on it fail too. They come earlier in this
             // loop, so the last failure is the cause.
             match (part, halt.unwrap_or_else(blocked_at_end)) {
-                (NodePart::Cluster, failed @ Halt::Failed(_)) => result = Err(failed),
                 (_, Halt::Terminated) if part == NodePart::Cluster || !has_ended_by_itself => {}
+                (NodePart::Cluster, failed) => result = Err(failed),
                 (_, halt) => {
                     let name = if part == NodePart::Archive { "archive" } else { "driver" };
                     let text = match halt {
                         Halt::Terminated => format!("{name} ended before the node"),
                         Halt::Failed(cause) => format!("{name}: {cause}"),
+                        other => format!("{name}: {other}"),
                     };
                     result = Err(Halt::Failed(text));
                 }

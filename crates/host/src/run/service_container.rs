@@ -127,7 +127,7 @@ impl ServiceContainer {
         match thread.join_until(os::clock::now_mono() + END_TIMEOUT).unwrap_or_else(blocked_at_end)
         {
             Halt::Terminated => Ok(()),
-            failed @ Halt::Failed(_) => Err(failed),
+            failed => Err(failed),
         }
     }
 }

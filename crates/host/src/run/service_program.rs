@@ -113,7 +113,7 @@ impl ServiceProgram {
             }
         }
         // The error may contain the text of a client, and becomes the program's last line.
-        result.map_err(|error| printable(&error.to_string()).into())
+        result.map_err(|it| if is_restart(&*it) { it } else { printable(&it.to_string()).into() })
     }
 }
 
@@ -141,11 +141,17 @@ mod tests {
     #[test]
     fn a_restart_after_a_join_is_not_logged_as_a_failure() {
         let path = std::env::temp_dir().join(format!("coracle-restart-{}", std::process::id()));
-        let run = || Err(format!("service: {}", cluster_service::RESTART_NEEDED).into());
+        let run = || Err(runtime::Halt::RestartNeeded.into());
         let program = ServiceProgram::new("orders", "1");
-        assert!(program.log_run("member 0", (EventFormat::Text, Some(&path)), run).is_err());
+        let error = program.log_run("member 0", (EventFormat::Text, Some(&path)), run).unwrap_err();
+        assert!(is_restart(&*error));
         let events = std::fs::read_to_string(&path).unwrap();
         std::fs::remove_file(&path).unwrap();
         assert!(events.contains("program RESTARTING") && !events.contains("FAILED"), "{events}");
+    }
+
+    #[test]
+    fn a_failure_that_quotes_the_text_of_a_restart_is_no_restart() {
+        assert!(!is_restart(&runtime::Halt::Failed(runtime::Halt::RestartNeeded.to_string())));
     }
 }

@@ -233,7 +233,7 @@ fn the_error_for_an_unknown_word_lists_the_valid_ones() {
     assert_eq!("aeron-defaults".parse(), Ok(Profile::Reference));
     assert_eq!("eager-wait".parse(), Ok(Idle::Rest));
     let error = "fast".parse::<Profile>().unwrap_err();
-    assert_eq!(error, "fast is not one of safe, aeron-defaults");
+    assert_eq!(error.to_string(), "fast is not one of safe, aeron-defaults");
     // A thread without sockets cannot wait for datagrams.
     assert_eq!(Idle::Wait.strategy(false), IdleStrategy::BACKOFF);
 }

@@ -1,5 +1,6 @@
 //! The keys of a cluster as values of the Helm chart (docs/operating/kubernetes.md, "Keys").
 
+use runtime::config::InvalidValue;
 use runtime::identity::{Identity, Role};
 use security::KeyFile;
 use serde_json::Value;
@@ -13,7 +14,7 @@ pub(super) const MEMBERS_DEFAULT: u8 = 5;
 const OTHER_ROLES: [Role; 3] = [Role::Operator, Role::Gateway, Role::Backup];
 
 /// The keys that a release with this many members can need.
-pub(super) fn identities(members: u8) -> Result<Vec<Identity>, String> {
+pub(super) fn identities(members: u8) -> Result<Vec<Identity>, InvalidValue> {
     let others = OTHER_ROLES.into_iter().map(|role| Identity::new(role, role.word()));
     super::member_identities(members)?.into_iter().map(Ok).chain(others).collect()
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io, thread};
 
-use cluster::cluster_backup::{KEEP_FILE_NAME, Keep, MEMBERS_FILE_NAME, OVERTAKEN};
+use cluster::cluster_backup::{KEEP_FILE_NAME, Keep, MEMBERS_FILE_NAME};
 use os::clock;
 use os::files::OsFiles;
 use runtime::Nanos;
@@ -32,7 +32,7 @@ pub(super) fn move_aside(copy: &Directories) -> Result<(), Failure> {
     let folder = copy.cluster.with_file_name(MOVING_NAME);
     // No start could finish a move to another file system.
     if !is_movable(copy, &copy.cluster.with_file_name(".")).unwrap_or(false) {
-        return Err(OVERTAKEN.into());
+        return Err(runtime::Halt::Overtaken.into());
     }
     create_durable_directory(&OsFiles, &folder)?;
     finish_move(copy)

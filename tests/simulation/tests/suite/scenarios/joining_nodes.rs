@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use cluster_service::RESTART_NEEDED;
 use coracle_simulation::cluster::Failure;
 use coracle_simulation::cluster::fixture::Fixture;
 use runtime::{Halt, Nanos};
@@ -44,7 +43,7 @@ fn assert_catches_up(fixture: &mut Fixture, millis: i64) -> TestResult {
 }
 
 fn assert_restart_is_needed(halt: &Halt) {
-    assert!(matches!(halt, Halt::Failed(cause) if cause.ends_with(RESTART_NEEDED)), "{halt}");
+    assert_eq!(*halt, Halt::RestartNeeded);
 }
 
 fn halt_of(fixture: &mut Fixture, process: ProcessId) -> Option<Halt> {
