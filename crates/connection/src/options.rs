@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use cluster_client::reports::ReportCursor;
 use driver::config::Encryption;
-use runtime::Nanos;
 use runtime::config::Setting;
 use runtime::secret::{SECRET_BYTES_MAX, Secret};
 use wire::position::is_term_length;
@@ -268,8 +267,7 @@ pub(crate) fn invalid(option: &str, value: impl std::fmt::Display, rule: &str) -
 
 /// Requires a unit. Aeron's options take a bare number as nanoseconds, which no caller means here.
 fn parse_duration(text: &str) -> Result<Duration, String> {
-    let nanos = Nanos::parse(text).ok().filter(|_| text.ends_with('s'));
-    let nanos = nanos.and_then(|nanos| u64::try_from(nanos.0).ok());
+    let nanos = runtime::config::parse_duration(text).and_then(|nanos| u64::try_from(nanos.0).ok());
     Ok(Duration::from_nanos(nanos.ok_or("expected a time with a unit, such as 500ms or 10s")?))
 }
 

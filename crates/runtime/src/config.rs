@@ -259,26 +259,41 @@ fn parse_size(text: &str) -> Option<i128> {
     number.checked_mul(factor)
 }
 
-/// A duration of at least 0: a whole number with `ns`, `us`, `ms` or `s`. Without a unit it is
-/// in nanoseconds. [`parse`] reads some options in milliseconds instead, as Aeron does.
+const SECOND_NS: i64 = 1_000_000_000;
+
+/// The units of durations, each with its length in nanoseconds.
+const TIME_UNITS: [(&str, i64); 8] = [
+    ("y", 365 * 86_400 * SECOND_NS),
+    ("d", 86_400 * SECOND_NS),
+    ("h", 3_600 * SECOND_NS),
+    ("m", 60 * SECOND_NS),
+    ("s", SECOND_NS),
+    ("ms", 1_000_000),
+    ("us", 1_000),
+    ("ns", 1),
+];
+
+/// Parses a whole number of at least 0 with a unit: `ns`, `us`, `ms`, `s`, `m`, `h`, `d` or `y`.
+/// All options and flags have this grammar. Channels have Aeron's, because its drivers read them.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Nanos> {
+    let text = text.trim();
+    let (digits, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
+    let (_, factor) = TIME_UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
+    let count = digits.trim_end().parse::<i64>().ok().filter(|count| *count >= 0)?;
+    count.checked_mul(*factor).map(Nanos)
+}
+
+/// A duration as in [`parse_duration`], or a number of nanoseconds. [`parse`] reads the numbers of
+/// some options as milliseconds instead, as Aeron does.
 impl Setting for Nanos {
     fn parse(text: &str) -> Result<Self, String> {
         if text.starts_with('-') {
             return Err("a duration must not be negative".to_string());
         }
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let factor = match text[digits.len()..].to_ascii_lowercase().as_str() {
-            "" | "ns" => Some(1),
-            "us" => Some(1_000),
-            "ms" => Some(1_000_000),
-            "s" => Some(1_000_000_000),
-            _ => None,
-        };
-        factor
-            .zip(digits.trim_end().parse::<i64>().ok())
-            .and_then(|(factor, value)| value.checked_mul(factor))
-            .map(Self)
-            .ok_or_else(|| "expected a duration such as 10ms, with ns, us, ms or s".to_string())
+        let expected = "expected a duration such as 10ms, with ns, us, ms, s, m, h, d or y";
+        let span = text.parse().ok().map(Self).or_else(|| parse_duration(text));
+        span.ok_or_else(|| expected.to_string())
     }
 
     fn show(&self) -> String {
@@ -287,6 +302,26 @@ impl Setting for Nanos {
             span if span % 1_000_000 == 0 => format!("{}ms", span / 1_000_000),
             span if span % 1_000 == 0 => format!("{}us", span / 1_000),
             span => format!("{span}ns"),
+        }
+    }
+}
+
+/// A duration that needs a unit, unless it is 0. It is shown in the longest unit up to days.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Interval(pub Nanos);
+
+impl Setting for Interval {
+    fn parse(text: &str) -> Result<Self, String> {
+        let span = if text == "0" { Some(Nanos(0)) } else { parse_duration(text) };
+        let expected = "expected a duration such as 10m, with ms, s, m, h or d, or 0 for never";
+        span.map(Self).ok_or_else(|| expected.to_string())
+    }
+
+    fn show(&self) -> String {
+        let Nanos(span) = self.0;
+        match TIME_UNITS[1..].iter().find(|(_, nanos)| span % nanos == 0) {
+            Some((unit, nanos)) if span != 0 => format!("{}{unit}", span / nanos),
+            _ => "0".to_string(),
         }
     }
 }
@@ -383,11 +418,23 @@ mod tests {
     }
 
     #[test]
+    fn each_duration_takes_all_units() {
+        for (unit, nanos) in TIME_UNITS {
+            let (text, span) = (format!("2{unit}"), Nanos(2 * nanos));
+            assert_eq!((Nanos::parse(&text), Interval::parse(&text)), (Ok(span), Ok(Interval(span))));
+        }
+        for text in ["", "5", "s", "-1s", "1.5h", "300y", "1 week", "1\u{b5}s"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+    }
+
+    #[test]
     fn a_bad_value_names_the_option_the_text_and_what_was_expected() {
         let error = Sample::default().set("sample.timeout", "5 weeks").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "sample.timeout=5 weeks: expected a duration such as 10ms, with ns, us, ms or s"
+            "sample.timeout=5 weeks: expected a duration such as 10ms, with ns, us, ms, s, m, h, \
+             d or y"
         );
         let error = Sample::default().set("sample.timeout", " -5s").unwrap_err();
         assert_eq!(error.to_string(), "sample.timeout= -5s: a duration must not be negative");
@@ -422,38 +469,3 @@ mod tests {
         assert_eq!([name(0), name(1000), name(7)], [Some("root".into()), Some("app".into()), None]);
     }
 }
-
-/// The units that an [`Interval`] accepts in addition to those of other durations, each with its
-/// length in nanoseconds. The longest comes first.
-const LONG_UNITS: [(char, i64); 3] =
-    [('d', 86_400 * SECOND_NS), ('h', 3_600 * SECOND_NS), ('m', 60 * SECOND_NS)];
-
-/// A duration that may also be given in minutes, hours or days: `10m`, `6h`, `1d`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Interval(pub Nanos);
-
-impl Setting for Interval {
-    fn parse(text: &str) -> Result<Self, String> {
-        let text = &text.to_ascii_lowercase();
-        let long = LONG_UNITS.iter().find_map(|&(unit, nanos)| {
-            let count: u32 = text.strip_suffix(unit)?.trim_end().parse().ok()?;
-            i64::from(count).checked_mul(nanos).map(Nanos)
-        });
-        // Requires a unit: `Nanos::parse` would read a bare number as nanoseconds.
-        let has_unit = text.ends_with('s') || text == "0";
-        let parsed = long.or_else(|| Nanos::parse(text).ok().filter(|_| has_unit));
-        let expected = "expected a duration such as 10m, with ms, s, m, h or d, or 0 for never";
-        parsed.map(Self).ok_or_else(|| expected.to_string())
-    }
-
-    fn show(&self) -> String {
-        let Nanos(span) = self.0;
-        match LONG_UNITS.iter().find(|(_, nanos)| span % nanos == 0) {
-            _ if span == 0 => "0".to_string(),
-            Some((unit, nanos)) => format!("{}{unit}", span / nanos),
-            None => self.0.show(),
-        }
-    }
-}
-
-const SECOND_NS: i64 = 1_000_000_000;

@@ -105,10 +105,7 @@ impl Validity {
 }
 
 fn parse_seconds(text: &str) -> Result<i64, String> {
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY_S), ('y', 365 * DAY_S)];
-    let seconds = units.into_iter().find_map(|(unit, seconds)| {
-        text.trim().strip_suffix(unit)?.trim().parse::<i64>().ok()?.checked_mul(seconds)
-    });
+    let seconds = runtime::config::parse_duration(text).map(|span| span.as_millis() / 1000);
     let seconds = seconds.filter(|it| (1..=36_500 * DAY_S).contains(it));
     seconds.ok_or_else(|| "expected a time from 1s to 100y, such as 12h or 90d".to_string())
 }

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use runtime::config::{Interval, Setting as _};
+use runtime::config::parse_duration;
 
 /// How to reach the store.
 #[derive(clap::Args, Clone)]
@@ -85,7 +85,7 @@ pub(super) fn as_address(copy: &Path) -> Option<&str> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let nanos = Interval::parse(text).ok().and_then(|it| u64::try_from(it.0.0).ok());
+    let nanos = parse_duration(text).and_then(|it| u64::try_from(it.0).ok());
     let expected = || "expected a duration above 0 such as 30d, with ms, s, m, h or d".to_string();
     nanos.filter(|&it| it > 0).map(Duration::from_nanos).ok_or_else(expected)
 }
