@@ -33,6 +33,7 @@ pub mod secret;
 pub mod snapshot_files;
 pub mod sources;
 pub mod tables;
+pub mod text;
 pub mod utc;
 pub mod wal;
 

@@ -108,9 +108,9 @@ pub(super) fn read_files(it: &GatewayOptions, earlier: &Files) -> Result<Files, 
         let name = path.display().to_string();
         let bytes =
             os::read_only::read(path, FILE_LENGTH_MAX).map_err(|it| format!("{name}: {it}"))?;
-        let text =
-            String::from_utf8(bytes).map_err(|_| format!("{name}: expected text in UTF-8"))?;
-        *file = Some((name, text.trim_start_matches('\u{feff}').to_string()));
+        let text = runtime::text::decode(&bytes);
+        let text = text.ok_or_else(|| format!("{name}: expected text in UTF-8"))?;
+        *file = Some((name, text.into()));
     }
     Ok(files)
 }

@@ -370,8 +370,8 @@ fn read_text(path: &Path) -> io::Result<String> {
     if bytes.len() as u64 > LENGTH_MAX {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, "longer than 1 MiB"));
     }
-    let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, "not UTF-8: save it as UTF-8");
-    String::from_utf8(bytes).map_err(invalid)
+    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "not UTF-8: save it as UTF-8");
+    runtime::text::decode(&bytes).map(String::from).ok_or_else(invalid)
 }
 
 #[cfg(test)]

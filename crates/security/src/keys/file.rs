@@ -101,9 +101,8 @@ pub(super) fn read_lines(
     format: &str,
     mut on_line: impl FnMut(&[&str]) -> Option<()>,
 ) -> Result<(), KeyError> {
-    // All that counts is ASCII. This drops byte order marks, and the zeros of UTF-16.
-    let text: String =
-        bytes.iter().filter(|it| matches!(it, 1..=127)).map(|it| char::from(*it)).collect();
+    // A comment may be in any encoding.
+    let text = runtime::text::decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
     let text = text.replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r'])).filter_map(|(number, line)| {
         let words: Vec<_> = line.split_whitespace().take_while(|it| !it.starts_with('#')).collect();

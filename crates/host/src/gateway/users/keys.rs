@@ -53,7 +53,8 @@ pub(super) fn names(keys: &[Key]) -> String {
 /// Leaves out the keys that are of another kind or for another use, as providers publish them too.
 /// So a set may be empty, which withdraws all keys. An error is a text that is no set at all.
 pub(super) fn parse(text: &[u8]) -> Result<Vec<Key>, String> {
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
+    let decoded = runtime::text::decode(text);
+    let text = decoded.as_deref().map_or(text, str::as_bytes);
     let keys = match serde_json::from_slice::<Value>(text) {
         Ok(json) if json["keys"].is_array() || json.is_array() || json["kty"].is_string() => {
             Some(items(json.get("keys").unwrap_or(&json)).iter().filter_map(from_json).collect())

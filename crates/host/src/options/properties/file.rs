@@ -24,7 +24,7 @@ pub(super) struct PropertyFileError {
     cause: &'static str,
 }
 
-/// Parses the content of a file, in UTF-8 or ISO-8859-1.
+/// Parses the content of a file, in UTF-8, UTF-16 or ISO-8859-1.
 pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertyFileError> {
     let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = (1..).zip(text.lines().map(|line| line.trim_start_matches(BLANKS)));
@@ -48,15 +48,14 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Property>, PropertyFileError> {
 }
 
 fn decode(bytes: &[u8]) -> Result<String, PropertyFileError> {
-    // Without a byte order mark, the first character has a zero byte.
-    if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
+    // In UTF-16 without a byte order mark, the first character has a zero byte.
+    if matches!(bytes, [0, _, ..] | [_, 0, ..]) {
         return Err(PropertyFileError { line: 1, cause: "the file is UTF-16: save it as UTF-8" });
     }
-    // Editors on Windows begin a file in UTF-8 with this byte order mark.
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let text = std::str::from_utf8(bytes).map(str::to_string);
     // Each byte of ISO-8859-1 is the code point of its character.
-    Ok(text.unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()))
+    let latin = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect::<String>();
+    let other = || latin(bytes).trim_start_matches(&latin("\u{feff}".as_bytes())).to_string();
+    Ok(runtime::text::decode(bytes).map_or_else(other, String::from))
 }
 
 /// Whether a line ends with a backslash that continues it on the next line. Two backslashes do not
@@ -175,7 +174,8 @@ mod tests {
         for bytes in [&b"\xef\xbb\xbfname=\xc3\xa4"[..], b"name=\xc3\xa4", b"name=\xe4"] {
             assert_eq!(pairs(bytes), [("name".to_string(), "\u{e4}".to_string())]);
         }
-        let error = parse(b"\xff\xfen\0=\0").unwrap_err().to_string();
+        assert_eq!(pairs(b"\xff\xfen\0=\0"), [("n".to_string(), String::new())]);
+        let error = parse(b"n\0=\0").unwrap_err().to_string();
         assert_eq!(error, "1: the file is UTF-16: save it as UTF-8");
     }
 }
