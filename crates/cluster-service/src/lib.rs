@@ -33,10 +33,10 @@ pub use tools::{replay, testing, trace};
 pub use cluster::{Cluster, EventTooLong, SendError};
 #[doc(hidden)]
 pub use cluster_client::FeedPlace;
+pub use container::Container;
 pub use container::config::Config;
 pub use container::mark::MarkFileError;
 pub use container::service_client::ServiceClient;
-pub use container::Container;
 pub use deduplication::{Admission, Deduplication, DeduplicationLimits};
 pub use interface::message_claim::MessageClaim;
 pub use interface::query::{Query, QueryError};

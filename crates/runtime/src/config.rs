@@ -421,7 +421,10 @@ mod tests {
     fn each_duration_takes_all_units() {
         for (unit, nanos) in TIME_UNITS {
             let (text, span) = (format!("2{unit}"), Nanos(2 * nanos));
-            assert_eq!((Nanos::parse(&text), Interval::parse(&text)), (Ok(span), Ok(Interval(span))));
+            assert_eq!(
+                (Nanos::parse(&text), Interval::parse(&text)),
+                (Ok(span), Ok(Interval(span)))
+            );
         }
         for text in ["", "5", "s", "-1s", "1.5h", "300y", "1 week", "1\u{b5}s"] {
             assert_eq!(parse_duration(text), None, "{text}");

@@ -121,7 +121,8 @@ impl FromStr for Identity {
     type Err = InvalidValue;
 
     fn from_str(text: &str) -> Result<Self, InvalidValue> {
-        let (role, name) = text.split_once(':').ok_or_else(|| InvalidValue("expected ROLE:NAME".to_string()))?;
+        let (role, name) =
+            text.split_once(':').ok_or_else(|| InvalidValue("expected ROLE:NAME".to_string()))?;
         Self::new(role.parse()?, name)
     }
 }

@@ -179,7 +179,7 @@ impl Watch {
         let files = read_files(&shared.options, &self.in_force);
         if files != self.last {
             if let Err(cause) = files.clone().and_then(|files| self.apply(shared, files)) {
-                shared.metrics.failed_reloads.add(1);
+                shared.metrics.failed_reloads.inc();
                 report(&format!("{cause}; keeping the earlier files"));
             }
             self.last = files;
@@ -221,7 +221,7 @@ impl Shared {
         let caller = match (token.filter(|_| self.options.has_tokens()), certified) {
             (Some(token), _) => {
                 let result = self.look_up(token).await;
-                return result.inspect_err(|_| self.metrics.refused_tokens.add(1));
+                return result.inspect_err(|_| _ = self.metrics.refused_tokens.inc());
             }
             (None, Some(caller)) => self.check_proof(caller).map(|()| caller.clone()),
             (None, None) if is_open => Ok(Caller { name: ANONYMOUS.into(), proof: Proof::None }),

@@ -9,6 +9,7 @@ mod access;
 mod budget;
 mod calls;
 mod events;
+pub mod http_client;
 mod link;
 mod metered;
 pub(crate) mod metrics;
@@ -114,7 +115,7 @@ impl Gateway {
             memory: Budget::new("bytes", options.max_memory, options.has_authentication()),
             quotas: calls::Quotas::default(),
             recent: recent::Recent::default(),
-            metrics: metrics::Metrics::default(),
+            metrics: metrics::Metrics::new(),
             refusal_reported_at: Mutex::default(),
             options,
         });

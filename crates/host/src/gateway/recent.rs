@@ -150,7 +150,7 @@ async fn extend(shared: Arc<Shared>, caller: Caller, place: FeedPlace) {
 async fn read(shared: &Shared, caller: &Caller, before: FeedPlace) -> Result<Page, Problem> {
     let mut end = before;
     let events = end.advance(&ask(shared, caller, before).await?)?;
-    shared.metrics.events.add(events.len() as u64);
+    shared.metrics.events.inc_by(events.len() as u64);
     Ok(Page::new(before, &events, end))
 }
 

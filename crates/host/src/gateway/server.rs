@@ -30,7 +30,7 @@ const SURPLUS_MAX: usize = 64;
 /// resets its connection, and the peer may then lose the refusal.
 pub(super) const LINGER: Duration = Duration::from_millis(500);
 
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// One connection, for as long as HTTP or a WebSocket uses it.
@@ -75,8 +75,9 @@ impl Peer {
             Seat::Taken(_) | Seat::Unnamed => {
                 *seat = Seat::Surplus;
                 let lease = shared.seats.lease(&caller.name, 1);
-                *seat =
-                    Seat::Taken(lease.inspect_err(|_| shared.metrics.refused_connections.add(1))?);
+                *seat = Seat::Taken(
+                    lease.inspect_err(|_| _ = shared.metrics.refused_connections.inc())?,
+                );
                 Ok(())
             }
         }
@@ -107,7 +108,7 @@ pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
             () = &mut draining => break,
         };
         let Ok((socket, address)) = accepted else {
-            shared.metrics.failed_connections.add(1);
+            shared.metrics.failed_connections.inc();
             sleep(Duration::from_millis(10)).await;
             continue;
         };
@@ -116,7 +117,7 @@ pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
             tokio::spawn(serve(Peer::new(shared, tcp, Seat::Unnamed, permit), address));
             continue;
         }
-        shared.metrics.refused_connections.add(1);
+        shared.metrics.refused_connections.inc();
         if let Ok(permit) = Arc::clone(&surplus).try_acquire_owned() {
             let peer = Peer::new(shared, tcp, Seat::Surplus, permit);
             tokio::spawn(timeout(2 * LINGER, serve(peer, address)));
@@ -144,14 +145,15 @@ async fn open(peer: &mut Peer, address: SocketAddr) -> Option<Box<dyn Stream>> {
 
 fn on_failed_handshake(shared: &Shared, address: SocketAddr, error: &io::Error) {
     let Some(cause) = tls::refusal(error) else { return };
-    shared.metrics.refused_handshakes.add(1);
+    shared.metrics.refused_handshakes.inc();
     shared.report_refusal(&format!("the TLS handshake with {address} has failed: {cause}"));
 }
 
 async fn serve(mut peer: Peer, address: SocketAddr) {
     let shared = Arc::clone(&peer.shared);
     let Some(stream) = open(&mut peer, address).await else {
-        return shared.metrics.failed_connections.add(1);
+        shared.metrics.failed_connections.inc();
+        return;
     };
     let peer = Arc::new(peer);
     let service = hyper::service::service_fn(move |request| {
@@ -177,6 +179,6 @@ async fn serve(mut peer: Peer, address: SocketAddr) {
     }
     // Consumers of events end by closing their connection.
     if result.is_err_and(|error| !error.is_incomplete_message()) {
-        shared.metrics.failed_connections.add(1);
+        shared.metrics.failed_connections.inc();
     }
 }

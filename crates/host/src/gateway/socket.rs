@@ -165,7 +165,7 @@ impl Calls<'_> {
             };
             queue.send(item).ok()?;
         };
-        shared.metrics.failed_connections.add(u64::from(code != CloseCode::Away));
+        shared.metrics.failed_connections.inc_by(u64::from(code != CloseCode::Away));
         let close = Message::Close(Some(CloseFrame { code, reason: reason.into() }));
         queue.send(Item::Control(close)).ok()
     }

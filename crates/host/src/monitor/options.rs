@@ -38,7 +38,9 @@ impl FromStr for ListenAddress {
             Ok(port) if !host.is_empty() && !host.contains('/') => {
                 Ok(Self { host: host.to_string(), port })
             }
-            _ => Err(InvalidValue("expected a port or HOST:PORT, such as 9880 or 0.0.0.0:9880".into())),
+            _ => Err(InvalidValue(
+                "expected a port or HOST:PORT, such as 9880 or 0.0.0.0:9880".into(),
+            )),
         }
     }
 }

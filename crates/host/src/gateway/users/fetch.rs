@@ -2,41 +2,34 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::body::Bytes;
-use hyper::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
-use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use ureq::Agent;
+use ureq::http::header::{ACCEPT, LOCATION};
+use ureq::http::{StatusCode, Uri};
 
 use super::keys::{self, Key};
-use crate::gateway::server::Stream;
-use crate::gateway::{GatewayOptions, tls};
+use crate::gateway::{GatewayOptions, http_client};
 
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-const LENGTH_MAX: usize = 1 << 20;
+const LENGTH_MAX: u64 = 1 << 20;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
+#[derive(Clone)]
 pub(super) enum Source {
     File(PathBuf),
     Provider(Provider),
 }
 
+#[derive(Clone)]
 pub(super) struct Provider {
     address: Uri,
     /// Whether the address is that of the provider's description, which names that of its keys.
     is_description: bool,
-    tls: TlsConnector,
+    client: Agent,
 }
 
 impl Source {
@@ -53,8 +46,8 @@ impl Source {
                     if is_description { ("issuer", issuer) } else { ("keys", given) };
                 format!("jwt.{name}={value}: expected an address with https, or a file in jwt.keys")
             })?;
-        let tls = connector(options.jwt_ca.as_deref(), address.scheme_str() == Some("https"))?;
-        Ok(Self::Provider(Provider { address, is_description, tls }))
+        let client = client(options.jwt_ca.as_deref(), address.scheme_str() == Some("https"))?;
+        Ok(Self::Provider(Provider { address, is_description, client }))
     }
 
     /// A wrong file is an error at once. A provider may just be down.
@@ -65,18 +58,13 @@ impl Source {
     }
 
     pub(super) async fn read(&self) -> Result<Vec<Key>, String> {
-        let read = async {
-            match self {
-                Self::File(path) => {
-                    let path = path.clone();
-                    let task = tokio::task::spawn_blocking(move || read_file(&path));
-                    task.await.map_err(|error| error.to_string())?
-                }
-                Self::Provider(provider) => provider.keys().await,
-            }
-        };
-        let late = |_| Err(format!("the keys for JWTs have not arrived within {FETCH_TIMEOUT:?}"));
-        timeout(FETCH_TIMEOUT, read).await.unwrap_or_else(late)
+        let source = self.clone();
+        let task = tokio::task::spawn_blocking(move || match source {
+            Self::File(path) => read_file(&path),
+            Self::Provider(provider) => provider.keys(),
+        });
+        let late = |_| format!("the keys for JWTs have not arrived within {FETCH_TIMEOUT:?}");
+        timeout(FETCH_TIMEOUT, task).await.map_err(late)?.map_err(|error| error.to_string())?
     }
 }
 
@@ -87,76 +75,49 @@ fn parse(address: &str) -> Option<Uri> {
 }
 
 fn read_file(path: &Path) -> Result<Vec<Key>, String> {
-    let text = os::read_only::read(path, LENGTH_MAX as u64).map_err(|error| error.to_string());
+    let text = os::read_only::read(path, LENGTH_MAX).map_err(|error| error.to_string());
     // A file in PEM is empty once its last key is withdrawn.
     let keys = text
         .and_then(|it| if it.trim_ascii().is_empty() { Ok(Vec::new()) } else { keys::parse(&it) });
     keys.map_err(|cause| format!("{}: {cause}", path.display()))
 }
 
-fn connector(authorities: Option<&Path>, is_needed: bool) -> Result<TlsConnector, String> {
-    let (mut roots, place) = (RootCertStore::empty(), authorities.map(Path::display));
-    roots.add_parsable_certificates(match authorities {
-        Some(path) => CertificateDer::pem_file_iter(path).into_iter().flatten().flatten().collect(),
+fn client(authorities: Option<&Path>, is_needed: bool) -> Result<Agent, String> {
+    let roots = match authorities {
+        Some(path) => http_client::certificates(&std::fs::read(path).unwrap_or_default()),
         None => rustls_native_certs::load_native_certs().certs,
-    });
-    match place {
+    };
+    match authorities.map(Path::display) {
         Some(path) if roots.is_empty() => Err(format!("{path}: expected certificates in PEM")),
         None if roots.is_empty() && is_needed => {
             Err("this host has no certificate authorities: name a file in jwt.ca".to_string())
         }
-        _ => {
-            let builder = ClientConfig::builder_with_provider(tls::provider());
-            let builder =
-                builder.with_safe_default_protocol_versions().map_err(|it| it.to_string())?;
-            Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
-        }
+        _ => Ok(http_client::new(&roots, FETCH_TIMEOUT)),
     }
 }
 
 impl Provider {
-    async fn keys(&self) -> Result<Vec<Key>, String> {
+    fn keys(&self) -> Result<Vec<Key>, String> {
         let mut address = self.address.clone();
         if self.is_description {
-            let text = self.get(&address).await.map_err(|cause| format!("{address}: {cause}"))?;
+            let text = self.get(&address).map_err(|cause| format!("{address}: {cause}"))?;
             let description: Value = serde_json::from_slice(&text).unwrap_or_default();
             let is_as_safe =
                 |it: &Uri| [address.scheme_str(), Some("https")].contains(&it.scheme_str());
             let named = description["jwks_uri"].as_str().and_then(parse).filter(is_as_safe);
             address = named.ok_or_else(|| format!("{address}: expected a jwks_uri with https"))?;
         }
-        let text = self.get(&address).await.map_err(|cause| cause.to_string());
+        let text = self.get(&address).map_err(|cause| cause.to_string());
         text.and_then(|it| keys::parse(&it)).map_err(|cause| format!("{address}: {cause}"))
     }
 
-    async fn get(&self, address: &Uri) -> Result<Bytes, Failure> {
-        let is_secure = address.scheme_str() == Some("https");
-        let host = address.host().unwrap_or_default().trim_matches(['[', ']']).to_string();
-        let port = address.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-        let socket = TcpStream::connect((&*host, port)).await?;
-        let stream: Box<dyn Stream> = match is_secure {
-            true => Box::new(self.tls.connect(ServerName::try_from(host)?, socket).await?),
-            false => Box::new(socket),
-        };
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let request = Request::get(address.path_and_query().map_or("/", |it| it.as_str()))
-            .header(HOST, address.authority().map_or("", |it| it.as_str()))
-            .header(ACCEPT, "application/json")
-            .header(USER_AGENT, "coracle")
-            .body(Empty::<Bytes>::new())?;
-        let exchange = async move {
-            let response = sender.send_request(request).await?;
-            match (response.status(), response.headers().get(LOCATION)) {
-                (StatusCode::OK, _) => {}
-                (_, Some(target)) => {
-                    return Err(format!("moved to {target:?}: set jwt.keys").into());
-                }
-                (status, None) => return Err(format!("the status is {status}").into()),
-            }
-            Ok(Limited::new(response.into_body(), LENGTH_MAX).collect().await?.to_bytes())
-        };
-        // The connection ends when the exchange drops its sender.
-        tokio::join!(exchange, connection).0
+    fn get(&self, address: &Uri) -> Result<Vec<u8>, Failure> {
+        let response = self.client.get(address).header(ACCEPT, "application/json").call()?;
+        let (head, body) = response.into_parts();
+        match (head.status, head.headers.get(LOCATION)) {
+            (StatusCode::OK, _) => Ok(body.into_with_config().limit(LENGTH_MAX).read_to_vec()?),
+            (_, Some(target)) => Err(format!("moved to {target:?}: set jwt.keys").into()),
+            (status, None) => Err(format!("the status is {status}").into()),
+        }
     }
 }

@@ -119,7 +119,7 @@ pub(super) async fn refresh(shared: Arc<Shared>) {
         let began = Instant::now();
         let result = users.source.read().await;
         let trouble = result.as_ref().err().cloned();
-        shared.metrics.failed_key_reads.add(trouble.is_some().into());
+        shared.metrics.failed_key_reads.inc_by(trouble.is_some().into());
         let interval = match (&result, &users.source) {
             (Ok(_), Source::Provider(_)) => duration(shared.options.jwt_refresh),
             _ => FETCH_INTERVAL_MIN,
