@@ -12,6 +12,7 @@ mod releases;
 mod service;
 
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
@@ -20,6 +21,9 @@ use coracle::connection::block_on;
 use coracle::typed::{Client, Codec, Refusal};
 use members::{Members, until};
 use service::{POISON, POISONED_TIMERS, Sum};
+
+/// The tests mostly wait for elections and timeouts.
+const TESTS_AT_A_TIME: usize = 3;
 
 /// Types of the counters of state hashes.
 const MISMATCHES: i32 = 940;
@@ -55,7 +59,18 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let filter = std::env::args().skip(1).find(|it| !it.starts_with('-')).unwrap_or_default();
-    TESTS.iter().filter(|it| it.0.contains(&filter)).for_each(|it| it.1());
+    let ports = (21_640..).step_by(5);
+    let queue = Mutex::new(TESTS.iter().zip(ports).filter(|(test, _)| test.0.contains(&filter)));
+    let next = || queue.lock().unwrap().next();
+    let run = || {
+        while let Some(((name, test), port)) = next() {
+            let start = Instant::now();
+            members::BASE_PORT.set(port);
+            test();
+            println!("test {name} ... ok ({:.0?})", start.elapsed());
+        }
+    };
+    std::thread::scope(|scope| (0..TESTS_AT_A_TIME).for_each(|_| drop(scope.spawn(run))));
     ExitCode::SUCCESS
 }
 

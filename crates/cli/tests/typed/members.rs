@@ -1,5 +1,6 @@
 //! Three processes with keys and otherwise the default options, and the commands of their operator.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -14,10 +15,15 @@ use runtime::files::Files;
 use crate::service::PROGRAM;
 
 const HOSTS: &str = "127.0.0.1,127.0.0.1,127.0.0.1";
-const BASE_PORT: u16 = 21_640;
+
+thread_local! {
+    /// Each test has ports and a directory of its own, so that tests can run side by side.
+    pub(crate) static BASE_PORT: Cell<u16> = const { Cell::new(0) };
+}
 
 pub(crate) struct Members {
     pub(crate) directory: PathBuf,
+    port: u16,
     processes: [Option<Child>; 3],
 }
 
@@ -37,17 +43,18 @@ impl Members {
 
     /// `more` ends each member's configuration file.
     pub(crate) fn with_options(more: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("coracle-typed-{}", std::process::id()));
+        let (process, port) = (std::process::id(), BASE_PORT.get());
+        let directory = std::env::temp_dir().join(format!("coracle-typed-{process}-{port}"));
         fs::create_dir(&directory).unwrap();
         for id in 0..3 {
             let hosts: Vec<_> = HOSTS.split(',').collect();
             let options = format!(
                 "directory = 'node{id}'\nmember_id = {id}\nhosts = {hosts:?}\n\
-                 base_port = {BASE_PORT}\nkey_file = 'keys/member-{id}.key'\n{more}"
+                 base_port = {port}\nkey_file = 'keys/member-{id}.key'\n{more}"
             );
             fs::write(directory.join(format!("{id}.toml")), options).unwrap();
         }
-        let members = Self { directory, processes: Default::default() };
+        let members = Self { directory, port, processes: Default::default() };
         members
             .tool("keys init")
             .and_then(|_| members.tool("keys issue op --role operator"))
@@ -57,7 +64,7 @@ impl Members {
 
     pub(crate) fn connect<S: Service>(&self) -> Client<S> {
         let options = ConnectOptions::new().key_file(self.directory.join("keys/op.key"));
-        Client::connect_with(HOSTS, options.base_port(BASE_PORT)).unwrap()
+        Client::connect_with(HOSTS, options.base_port(self.port)).unwrap()
     }
 
     pub(crate) fn tool(&self, line: &str) -> Result<String, String> {
@@ -78,11 +85,11 @@ impl Members {
     }
 
     pub(crate) fn with_key(&self, name: &str, line: &str) -> Result<String, String> {
-        self.tool(&format!("{line} --key-file keys/{name}.key --base-port {BASE_PORT} {HOSTS}"))
+        self.tool(&format!("{line} --key-file keys/{name}.key --base-port {} {HOSTS}", self.port))
     }
 
     pub(crate) fn consensus_endpoint(id: usize) -> String {
-        format!("127.0.0.1:{}", usize::from(BASE_PORT) + 100 * id + 3)
+        format!("127.0.0.1:{}", usize::from(BASE_PORT.get()) + 100 * id + 3)
     }
 
     pub(crate) fn leader(&self) -> usize {
