@@ -145,7 +145,7 @@ const FOR_AERON: [&str; 3] = ["aeron", "aeron_options", "encrypted"];
 #[derive(Clone, clap::Args)]
 struct Settings {
     /// Measure Aeron too, from the jar of its release (aeron-all). Needs java and javac.
-    #[arg(long, alias = "genuine", value_name = "JAR")]
+    #[arg(long, value_name = "JAR")]
     aeron: Option<String>,
     /// Measure Coracle with encryption too. Its ratios are to Coracle in clear text.
     #[arg(long)]
@@ -175,11 +175,11 @@ struct Settings {
     #[arg(long, value_name = "GIB", default_value_t = 0)]
     touch: u16,
     /// Override an option of all Coracle processes, except the client of `growth`.
-    #[arg(long = "coracle-option", alias = "ours", value_name = "NAME=VALUE")]
+    #[arg(long = "coracle-option", value_name = "NAME=VALUE")]
     #[arg(value_parser = parse_option)]
     coracle_options: Vec<(String, String)>,
     /// Override an option of all Aeron processes.
-    #[arg(long = "aeron-option", alias = "theirs", value_name = "NAME=VALUE")]
+    #[arg(long = "aeron-option", value_name = "NAME=VALUE")]
     #[arg(value_parser = parse_option)]
     aeron_options: Vec<(String, String)>,
 }

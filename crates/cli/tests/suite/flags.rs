@@ -1,5 +1,4 @@
-//! Checks that every command still accepts the flags of Coracle's first version, which `flags.txt`
-//! lists.
+//! Checks that every command still accepts the flags that `flags.txt` lists.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -19,16 +18,7 @@ fn commands_keep_their_flags() {
         let output = help.args(command.split(' ')).arg("--help").output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         let words: Vec<_> = text.split_whitespace().collect();
-        // The help does not list the former names of renamed flags. So a flag that is not in the
-        // help is given to the command, followed by `--help`. The command succeeds only if it
-        // accepts the flag. Each renamed flag accepts the value `name=value`.
-        let is_accepted = |flag: &str| {
-            let mut line = Command::new(env!("CARGO_BIN_EXE_coracle"));
-            let line = line.args(command.split(' ')).arg(format!("{flag}=name=value"));
-            line.arg("--help").output().unwrap().status.success()
-        };
-        let missing = flags.iter().filter(|flag| !words.contains(flag) && !is_accepted(flag));
-        let missing: Vec<_> = missing.collect();
+        let missing: Vec<_> = flags.iter().filter(|flag| !words.contains(flag)).collect();
         assert!(missing.is_empty(), "coracle {command} lacks {missing:?}");
     }
 }
