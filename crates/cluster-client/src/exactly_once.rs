@@ -343,13 +343,6 @@ impl ExactlyOnce {
         self.last_discarded
     }
 
-    /// The former name of [`ExactlyOnce::last_discarded`].
-    #[deprecated(note = "use `last_discarded`")]
-    #[must_use]
-    pub const fn given_up(&self) -> Option<i64> {
-        self.last_discarded()
-    }
-
     /// The messages without an answer, by number.
     pub fn unanswered(&self) -> impl Iterator<Item = (i64, &[u8])> {
         self.outgoing.numbered.unanswered()

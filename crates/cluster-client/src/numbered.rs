@@ -4,13 +4,9 @@
 //! This module does no I/O: the caller sends the messages, and reports answers, new sessions and
 //! new leaders.
 //!
-//! ```text
-//! Opening --the service opens an epoch for this process-------------> Open
-//!    |______the service has the first version of the message format_> WithoutEpochs
-//! ```
 //! Each process of a client sends its messages in a separate epoch. docs/concepts/exactly-once.md
 //! explains why. Opening an epoch takes one round trip, or two if the client's name was used
-//! before. No message is sent until then. The first version of the message format has no epochs.
+//! before. No message is sent until then.
 
 mod attachment;
 mod resends;
@@ -72,8 +68,6 @@ enum Stage {
         requested_at: Option<Nanos>,
     },
     Open(EpochOpened),
-    /// The service has the first version of the message format, without epochs.
-    WithoutEpochs,
 }
 
 #[derive(Debug)]
@@ -129,8 +123,6 @@ pub enum Answer<'a> {
     /// - The service has forgotten the client. Messages without answers may or may not have been
     ///   executed.
     /// - A later process uses the client's name: see [`Numbered::is_superseded`].
-    /// - The service has the first version of the message format, and another process has used the
-    ///   client's name before. No message of this process was executed.
     Forgotten {
         /// The number that the service would execute next.
         expected: i64,
@@ -222,14 +214,7 @@ impl Numbered {
         Some((entry.number, length(&entry)))
     }
 
-    /// The former name of [`Numbered::discard_longer_than`].
-    #[deprecated(note = "use `discard_longer_than`")]
-    pub fn give_up_longer_than(&mut self, max: usize) -> Option<(i64, usize)> {
-        self.discard_longer_than(max)
-    }
-
-    /// The epoch in which this process sends; `None` until the service has opened one. A service
-    /// with the first version of the message format never opens one.
+    /// The epoch in which this process sends; `None` until the service has opened one.
     ///
     /// To know after a crash which of its messages were executed, a program stores the epoch and
     /// the number of each message before submitting the message. [`Numbered::submit`] returns the
@@ -244,7 +229,7 @@ impl Numbered {
         match &self.stage {
             Stage::Open(_) if self.discarded_count > 0 => Some(0),
             Stage::Open(opened) => Some(opened.epoch),
-            Stage::Opening { .. } | Stage::WithoutEpochs => None,
+            Stage::Opening { .. } => None,
         }
     }
 
@@ -257,7 +242,7 @@ impl Numbered {
             Stage::Open(EpochOpened { earlier: epoch @ 1.., executed, .. }) => {
                 Some(Earlier { epoch: *epoch, executed: *executed })
             }
-            Stage::Open(_) | Stage::Opening { .. } | Stage::WithoutEpochs => None,
+            Stage::Open(_) | Stage::Opening { .. } => None,
         }
     }
 
@@ -307,18 +292,9 @@ impl Numbered {
 
     /// Handles a message that the service sent.
     pub fn on_message<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
-        let marked = Marked::<AnswerHeader>::decode(message);
-        if marked.is_none()
-            && let Some(opened) = EpochOpened::decode(message)
-        {
-            return self.on_epoch(opened);
-        }
-        match (self.stage, marked) {
-            (_, Some((marked, payload))) => self.on_marked(marked, payload),
-            (Stage::Open(_), None) => Answer::Foreign,
-            (Stage::Opening { .. } | Stage::WithoutEpochs, None) => {
-                self.on_unmarked_message(message)
-            }
+        match Marked::<AnswerHeader>::decode(message) {
+            Some((marked, payload)) => self.on_marked(marked, payload),
+            None => EpochOpened::decode(message).map_or(Answer::Foreign, |it| self.on_epoch(it)),
         }
     }
 
@@ -354,40 +330,6 @@ impl Numbered {
             }
         }
         Answer::Nothing
-    }
-
-    /// Handles a message without a mark. The mark is a checksum that only headers with an epoch
-    /// have (see [`wire::numbered`]). The message may be an answer in the first version of the
-    /// message format.
-    fn on_unmarked_message<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
-        let Some((header, payload)) = AnswerHeader::decode(message) else {
-            return Answer::Foreign;
-        };
-        if header.client != self.client {
-            return Answer::Foreign;
-        }
-        if matches!(self.stage, Stage::Opening { .. }) {
-            if header.status != AnswerStatus::Forgotten {
-                return Answer::Nothing;
-            }
-            // A service of the first version refuses to open an epoch, and returns the number that
-            // it executes next. If that is not 1, another process has used the client's name, and
-            // messages of that process may still be in flight. The service could execute one of
-            // them in place of this process's message with the same number.
-            if header.number != 1 {
-                return Answer::Forgotten { expected: header.number };
-            }
-            self.stage = Stage::WithoutEpochs;
-            return Answer::Nothing;
-        }
-        if header.status == AnswerStatus::Forgotten && header.number >= self.window_start {
-            // This is not the answer to a message. The service answers `Forgotten` to a message
-            // only if that message acknowledges `header.number` or a higher number, but this
-            // process acknowledges only numbers below `window_start`. So this is a late answer to a
-            // request for an epoch, which was sent more than once.
-            return Answer::Nothing;
-        }
-        self.on_answer(header, 0, payload)
     }
 
     /// Handles an answer. The service's numbers continue over all processes of the client, so they
@@ -548,30 +490,6 @@ mod tests {
         let superseded = answer(10, AnswerStatus::Superseded);
         assert_eq!(numbered.on_message(&superseded), Answer::Forgotten { expected: 2 });
         assert!(numbered.is_superseded());
-    }
-
-    #[test]
-    fn a_service_without_epochs_accepts_only_unused_client_names() {
-        let refusal =
-            |number| AnswerHeader { client: 7, number, status: AnswerStatus::Forgotten }.encode();
-        let mut numbered = Numbered::new(7, 4, RESEND);
-        numbered.submit(b"do").unwrap();
-        assert_eq!(numbered.on_message(&refusal(3)), Answer::Forgotten { expected: 3 });
-        assert_eq!(numbered.on_message(&refusal(1)), Answer::Nothing);
-        let mut message = Vec::new();
-        numbered.poll_send(Nanos(0), |it| {
-            message.extend_from_slice(it);
-            true
-        });
-        let header = RequestHeader { client: 7, number: 1, acknowledged: 0 };
-        assert_eq!(message, [&header.encode()[..], b"do"].concat());
-        assert_eq!(numbered.on_message(&refusal(2)), Answer::Nothing, "a repeated request");
-        let answer = AnswerHeader { client: 7, number: 1, status: AnswerStatus::Executed };
-        let executed = Answer::Executed { number: 1, payload: b"" };
-        assert_eq!(numbered.on_message(&answer.encode()), executed);
-        // The service has executed message 1, so it expects this number only if it has forgotten
-        // the client.
-        assert_eq!(numbered.on_message(&refusal(1)), Answer::Forgotten { expected: 1 });
     }
 
     #[test]

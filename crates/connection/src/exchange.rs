@@ -252,11 +252,7 @@ impl Numbering {
     /// Ends the handshake if `message` shows whether the service uses numbered messages.
     fn check_handshake(&mut self, message: &[u8]) -> Result<(), ConnectionError> {
         let Some(handshake) = &mut self.handshake else { return Ok(()) };
-        // A service with the first version of the message format refuses to open an epoch.
-        let is_first_version = AnswerHeader::decode(message).is_some_and(|(header, _)| {
-            header.client == self.client && header.status == AnswerStatus::Forgotten
-        });
-        if self.numbered.epoch().is_some() || is_first_version {
+        if self.numbered.epoch().is_some() {
             self.handshake = None;
             return Ok(());
         }
@@ -358,14 +354,6 @@ mod tests {
                 EpochOpened { client: 77, current, epoch, first: 0, earlier: 0, executed: 0 };
             assert_eq!(exchange.on_message(0, &refusal.encode()), Ok(()));
         }
-    }
-
-    #[test]
-    fn a_service_with_the_first_message_format_is_accepted() {
-        let mut exchange = Exchange::with_numbers(77, 2);
-        let refusal = AnswerHeader { client: 77, number: 1, status: AnswerStatus::Forgotten };
-        assert_eq!(exchange.on_message(0, &refusal.encode()), Ok(()));
-        assert!(exchange.is_ready());
     }
 
     #[test]

@@ -27,9 +27,6 @@
 //! answer   0        8        16       20     24
 //!          | client | number | status | zero | payload ...
 //! ```
-//!
-//! A service of the first version decodes `open` as a request and refuses it, without any effect.
-//! The client recognises the version of the service by the answer.
 
 pub mod answers;
 pub mod attachment;

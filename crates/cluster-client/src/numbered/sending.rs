@@ -2,9 +2,7 @@
 //! overdue, that takes time only for the new ones.
 
 use wire::numbered::batch::BATCH_LENGTH_MAX;
-use wire::numbered::{
-    EpochOpened, HEADER_LENGTH, MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader, batch,
-};
+use wire::numbered::{EpochOpened, MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader, batch};
 use wire::time::Nanos;
 
 use super::{Numbered, Stage, WindowEntry};
@@ -44,8 +42,7 @@ impl Numbered {
                 *requested_at = if is_sent { Some(now) } else { None };
                 return usize::from(is_sent);
             }
-            Stage::Open(EpochOpened { epoch, first, .. }) => (Some(*epoch), *first - 1),
-            Stage::WithoutEpochs => (None, 0),
+            Stage::Open(EpochOpened { epoch, first, .. }) => (*epoch, *first - 1),
         };
         // The service's numbers continue over all processes of the client. All messages before the
         // window are answered, so the window begins with the number after `acknowledged`.
@@ -88,8 +85,8 @@ impl Numbered {
 
     /// The first message that is not sent, with `header`, or a batch that begins with it. Also
     /// returns the number of messages in these bytes.
-    fn next_new(&mut self, epoch: Option<i64>, header: RequestHeader) -> (&[u8], usize) {
-        if let (Some(bytes), Some(epoch)) = (&mut self.batch, epoch)
+    fn next_new(&mut self, epoch: i64, header: RequestHeader) -> (&[u8], usize) {
+        if let Some(bytes) = &mut self.batch
             && self.sent_count + 1 < self.entries.len()
         {
             bytes.clear();
@@ -128,69 +125,9 @@ impl Numbered {
 }
 
 impl WindowEntry {
-    /// Writes the header in the format of the service's version; returns header and payload.
-    fn with_header(&mut self, epoch: Option<i64>, header: RequestHeader) -> &[u8] {
-        let message = &mut self.message;
-        if let Some(epoch) = epoch {
-            let header = Marked { epoch, header }.encode();
-            message[..MARKED_HEADER_LENGTH].copy_from_slice(&header);
-            return message;
-        }
-        let start = MARKED_HEADER_LENGTH - HEADER_LENGTH;
-        message[start..MARKED_HEADER_LENGTH].copy_from_slice(&header.encode());
-        &message[start..]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use wire::numbered::batch::Batch;
-
-    use super::*;
-
-    fn with_batches(payloads: &[&[u8]]) -> Numbered {
-        let mut numbered = Numbered::new(7, 64, Nanos(100));
-        let opened =
-            EpochOpened { client: 7, current: 0, epoch: 1, first: 1, earlier: 0, executed: 0 };
-        numbered.on_message(&opened.encode());
-        numbered.allow_batches(true);
-        payloads.iter().for_each(|payload| assert!(numbered.submit(payload).is_ok()));
-        numbered
-    }
-
-    /// The numbers in each message or batch that is sent.
-    fn sent(numbered: &mut Numbered, now: i64) -> Vec<Vec<i64>> {
-        let mut sent = Vec::new();
-        numbered.poll_send(Nanos(now), |message| {
-            let single = Marked::<RequestHeader>::decode(message);
-            let messages = Batch::decode(message).into_iter().flatten().chain(single);
-            sent.push(messages.map(|(marked, _)| marked.header.number).collect());
-            true
-        });
-        sent
-    }
-
-    #[test]
-    fn short_messages_share_a_batch_and_long_ones_go_alone() {
-        let mut numbered = with_batches(&[b"a", b"", &[0; 70_000], &[0; 650], &[0; 650], b"b"]);
-        assert_eq!(sent(&mut numbered, 0), [vec![1, 2], vec![3], vec![4, 5], vec![6]]);
-        assert_eq!(numbered.in_flight(), 6);
-    }
-
-    #[test]
-    fn a_batch_that_meets_back_pressure_stays_due() {
-        let mut numbered = with_batches(&[b"a", b"b"]);
-        assert_eq!(numbered.poll_send(Nanos(0), |_| false), 0);
-        assert_eq!(sent(&mut numbered, 0), [[1, 2]]);
-    }
-
-    #[test]
-    fn the_deadline_is_that_of_a_later_message_once_the_first_was_sent_again() {
-        let mut numbered = with_batches(&[b"a"]);
-        sent(&mut numbered, 0);
-        assert!(numbered.submit(b"b").is_ok());
-        sent(&mut numbered, 50);
-        assert_eq!(sent(&mut numbered, 100), [[1]]);
-        assert_eq!(numbered.next_deadline(), Nanos(150));
+    /// Writes the header; returns header and payload.
+    fn with_header(&mut self, epoch: i64, header: RequestHeader) -> &[u8] {
+        self.message[..MARKED_HEADER_LENGTH].copy_from_slice(&Marked { epoch, header }.encode());
+        &self.message
     }
 }

@@ -13,7 +13,7 @@ use client::{
 use cluster_client::FeedPlace;
 use runtime::background::Workers;
 use runtime::{Nanos, Now, Ports, Work};
-use wire::cluster::feed::{FeedMessage, FeedRead, MAGIC, ServiceTraits, Start};
+use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits};
 use wire::cluster::ingress::SESSION_HEADER_LENGTH;
 use wire::cluster::private_events::{FOR_GATEWAY, Reader};
 use wire::cluster::query::load::{BUSY, QueryBegun};
@@ -330,7 +330,7 @@ fn route<'a>(
         (Some(principal), Some(FeedMessage::FeedRead(read))) if read.magic == MAGIC => {
             let is_for_gateway =
                 envelope.key == FOR_GATEWAY && is_gateway(request.encoded_principal);
-            let consumer = admit(host, &read, principal, (is_operator, is_for_gateway));
+            let consumer = admit(host, principal, (is_operator, is_for_gateway));
             match consumer.map(|consumer| reads.add(request, (read, consumer), now)) {
                 None => {
                     (AnswerStatus::Refused, "the service does not let this principal read its feed")
@@ -363,10 +363,9 @@ fn route<'a>(
     Route::Container(status)
 }
 
-/// Decides what a principal sees of the feed; `None` if it may not make this read.
+/// Decides what a principal sees of the feed; `None` if it may not read it.
 fn admit(
     host: &mut Host,
-    read: &FeedRead,
     principal: &[u8],
     (is_operator, is_for_gateway): (bool, bool),
 ) -> Option<Consumer> {
@@ -382,8 +381,7 @@ fn admit(
         () if sees_all => Reader::All,
         () => Reader::Named(principal.to_vec()),
     };
-    // A file has the events as they are stored.
-    (sees_all || read.start != Start::File).then_some(Consumer { reader, sees_all })
+    Some(Consumer { reader, sees_all })
 }
 
 /// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.

@@ -5,7 +5,6 @@
 //!                     \_______ reads ________/
 //! ```
 
-mod earlier;
 pub(crate) mod fetcher;
 pub(crate) mod reads;
 pub(crate) mod tail;

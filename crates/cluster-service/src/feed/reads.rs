@@ -152,7 +152,6 @@ impl Waiting {
     ) -> (PageStatus, &'a [u8]) {
         let Consumer { reader, sees_all } = &self.consumer;
         match self.read.start {
-            Start::File => (status, stored),
             Start::Newest if *sees_all && *reader == Reader::Gateway => (PageStatus::SeesAll, &[]),
             _ if reader.select(stored, selection) => (PageStatus::Selected, selection),
             _ => (status, stored),
@@ -161,15 +160,16 @@ impl Waiting {
 }
 
 fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, keeper: Option<&'a mut Keeper>) -> Lookup<'a> {
-    let FeedRead { start, number, checksum, offset, .. } = waiting.read;
+    let FeedRead { start, number, checksum, .. } = waiting.read;
     let (mut chunk, newest) = (tail.current(), tail.newest_released());
     let mut after = match start {
         Start::Newest => {
             return Lookup::Page(PageStatus::Events, chunk.page((newest, newest), 0).0, &[]);
         }
         Start::Oldest => 0,
-        Start::File => number.max(1) - 1,
-        _ => number.max(0),
+        Start::Number | Start::Place => number.max(0),
+        // The reader then waits for another answer, and logs no error.
+        _ => return Lookup::Lacking,
     };
     // Another member may have released more.
     if newest < after && (newest < tail.newest() || tail.is_in_doubt && waiting.is_current) {
@@ -187,8 +187,7 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, keeper: Option<&'a mut Keeper>
             Some(Place::File(span)) => {
                 let Some(content) = keeper.load(span) else { return Lookup::Loading };
                 let mut intact = content.intact.iter();
-                let found = intact.find(|it| (it.before.number..it.last.number).contains(&after));
-                match found.filter(|_| start != Start::File || content.is_whole()) {
+                match intact.find(|it| (it.before.number..it.last.number).contains(&after)) {
                     Some(found) => chunk = found,
                     None => return Lookup::Lacking,
                 }
@@ -197,16 +196,6 @@ fn look_up<'a>(waiting: &Waiting, tail: &'a Tail, keeper: Option<&'a mut Keeper>
             None if after < chunk.before.number => return Lookup::Loading,
             None => {}
         }
-    }
-    // Members of earlier versions copy files in this way.
-    if start == Start::File {
-        let is_same = (chunk.last.number, chunk.last.checksum) == (number, checksum);
-        return match chunk.bytes.get(offset.cast_unsigned() as usize..).filter(|_| is_same) {
-            Some(it) => {
-                Lookup::Page(PageStatus::Events, chunk.before, &it[..it.len().min(PAGE_LENGTH)])
-            }
-            None => Lookup::Page(PageStatus::Missing, chunk.before, &[]),
-        };
     }
     let (mark, bytes) = chunk.page((after, newest), PAGE_LENGTH);
     let differs = match mark.number == after {
@@ -245,6 +234,19 @@ mod tests {
         let mut tail = Tail::default();
         assert!(matches!(look_up(&read, &tail, None), Lookup::Page(PageStatus::OtherHistory, ..)));
         tail.is_in_doubt = true;
+        assert!(matches!(look_up(&read, &tail, None), Lookup::Lacking));
+    }
+
+    /// A member of an earlier build sends the start 4 if its request for a file is late.
+    #[test]
+    fn a_read_with_an_unknown_start_gets_no_events() {
+        let start = Start::Unknown(4);
+        let read = FeedRead { magic: 0, number: 0, checksum: 0, start, offset: 0 };
+        let (consumer, deadline) = (Consumer { reader: Reader::All, sees_all: true }, Nanos(0));
+        let read =
+            Waiting { session_id: 1, query_id: 1, is_current: true, read, consumer, deadline };
+        let mut tail = Tail::default();
+        tail.push(0, b"paid");
         assert!(matches!(look_up(&read, &tail, None), Lookup::Lacking));
     }
 }

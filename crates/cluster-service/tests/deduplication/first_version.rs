@@ -1,7 +1,5 @@
-//! A client and a service that use the first version of the message format. Its messages have
-//! neither epochs nor marks: see `wire::numbered`.
-
-use std::collections::BTreeMap;
+//! A client with the first version of the message format, whose messages old logs have. They have
+//! neither epochs nor marks.
 
 use wire::numbered::{AnswerHeader, AnswerStatus, HEADER_LENGTH, RequestHeader};
 
@@ -40,49 +38,5 @@ impl OldClient {
             self.answered += 1;
             payload
         })
-    }
-}
-
-/// A service that executes each numbered message of a client once.
-#[derive(Default)]
-pub(crate) struct OldService {
-    /// By name of the client: the next number to execute, and the answers to all numbers below it.
-    clients: BTreeMap<i64, (i64, Vec<Vec<u8>>)>,
-}
-
-impl OldService {
-    /// Receives a message and executes it if its number is the next one. Returns the answer; `None`
-    /// if the message is invalid.
-    pub(crate) fn on_message(
-        &mut self,
-        message: &[u8],
-        execute: impl FnOnce(&[u8]),
-    ) -> Option<Vec<u8>> {
-        let (header, payload) = message.split_first_chunk::<HEADER_LENGTH>()?;
-        let [client, number, acknowledged] =
-            [0, 8, 16].map(|at| i64::from_le_bytes(header[at..at + 8].try_into().unwrap()));
-        if number < 1 || !(0..number).contains(&acknowledged) {
-            return None;
-        }
-        if number == 1 {
-            self.clients.entry(client).or_insert((1, Vec::new()));
-        }
-        let next = self.clients.get(&client).map_or(1, |(next, _)| *next);
-        let refusal =
-            |status| Some(AnswerHeader { client, number: next, status }.encode().to_vec());
-        if acknowledged >= next {
-            return refusal(AnswerStatus::Forgotten);
-        }
-        if number > next || !self.clients.contains_key(&client) {
-            return refusal(AnswerStatus::Expected);
-        }
-        let (next, answers) = self.clients.get_mut(&client)?;
-        if number == *next {
-            execute(payload);
-            let header = AnswerHeader { client, number, status: AnswerStatus::Executed };
-            answers.push([&header.encode()[..], payload].concat());
-            *next += 1;
-        }
-        answers.get(usize::try_from(number).unwrap() - 1).cloned()
     }
 }

@@ -9,7 +9,7 @@ mod network;
 
 use cluster_client::numbered::{Answer, Numbered};
 use coracle_cluster_service::{Admission, Deduplication};
-use first_version::{OldClient, OldService};
+use first_version::OldClient;
 use network::World;
 use runtime::Nanos;
 
@@ -93,25 +93,4 @@ fn clients_of_both_versions_may_have_the_same_name() {
     }
     let expected = (1..=20).flat_map(|number| [format!("old {number}"), format!("new {number}")]);
     assert!(executed.into_iter().eq(expected.map(String::into_bytes)));
-}
-
-#[test]
-fn a_service_of_the_first_version_serves_one_process_of_each_name() {
-    let (mut service, mut executed) = (OldService::default(), Vec::new());
-    let mut serve = |message: &[u8]| {
-        let answer = service.on_message(message, |payload| executed.push(payload.to_vec()));
-        answer.unwrap_or_default()
-    };
-    let mut first = Numbered::new(77, 4, Nanos(100));
-    for number in 1..=20 {
-        first.submit(b"first").unwrap();
-        let answers = exchange(&mut first, &mut serve);
-        assert_eq!(answers, [format!("Executed {{ number: {number}, payload: {:?} }}", b"first")]);
-    }
-    // The second process with this name.
-    let mut second = Numbered::new(77, 4, Nanos(100));
-    second.submit(b"second").unwrap();
-    let refused = exchange(&mut second, &mut serve);
-    assert_eq!(refused[0], "Forgotten { expected: 21 }");
-    assert_eq!(executed, vec![b"first".to_vec(); 20]);
 }

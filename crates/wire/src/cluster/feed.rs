@@ -63,7 +63,7 @@ fn length_of(event: &[u8]) -> [u8; 4] {
 }
 
 open_enum! {
-    /// What a [`FeedRead`] asks for.
+    /// What a [`FeedRead`] asks for. Earlier builds have used the value 4.
     pub enum Start {
         /// The events after the number.
         Number = 0,
@@ -73,15 +73,13 @@ open_enum! {
         Oldest = 2,
         /// The events from now on.
         Newest = 3,
-        /// The bytes from the offset on, of the file that ends with this number and checksum.
-        File = 4,
     }
 }
 
 open_enum! {
     /// What a [`FeedPage`] has.
     pub enum PageStatus {
-        /// The events after its mark, or a part of the file that begins there. It may be empty.
+        /// The events after its mark. It may be empty.
         Events = 0,
         /// Nothing: the next events that are kept follow its mark.
         Missing = 1,
