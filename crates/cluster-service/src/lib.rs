@@ -11,14 +11,19 @@
 
 #![forbid(unsafe_code)]
 
+mod archive;
+mod config;
 mod container;
 #[doc(hidden)]
 pub mod disk;
 mod feed;
 #[doc(hidden)]
 pub mod fingerprints;
+mod hash;
 mod host;
 mod interface;
+mod link;
+mod panics;
 pub mod snapshot;
 mod state;
 mod tables;
@@ -33,19 +38,19 @@ pub use tools::{replay, testing, trace};
 pub use cluster::{Cluster, EventTooLong, SendError};
 #[doc(hidden)]
 pub use cluster_client::FeedPlace;
+pub use config::Config;
 pub use container::Container;
-pub use container::config::Config;
 pub use container::mark::MarkFileError;
 pub use container::service_client::ServiceClient;
 pub use deduplication::{Admission, Deduplication, DeduplicationLimits};
+pub use hash::StateHasher;
 pub use interface::message_claim::MessageClaim;
 pub use interface::query::{Query, QueryError};
-pub use outbox::{Outbox, OutboxError, OutboxLimits};
-pub use service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
-pub use snapshot::SnapshotWriter;
-pub use state::hash::StateHasher;
 #[doc(hidden)]
-pub use state::timeline::Timeline;
+pub use interface::timeline::Timeline;
+pub use interface::trace::Payload;
+pub use outbox::{Outbox, OutboxError, OutboxLimits};
+pub use service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+pub use snapshot::{SnapshotWriter, Step};
 pub use state::timers::Timers;
-pub use trace::Payload;
 pub use wire::cluster::{CloseReason, Role, TimeUnit};

@@ -29,18 +29,18 @@ use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
 use wire::cluster::service::LOG_NOT_JOINED;
 use wire::position::Position;
 
-use crate::container::config::Config;
-use crate::container::counters::{CommitPosition, ContainerCounters};
-use crate::container::link::{LogToJoin, ModuleCommand, ModuleLink};
+use crate::archive::task::SnapshotTask;
+use crate::config::Config;
 use crate::container::log_reader::{IncompleteMessage, JoinProgress, Joining, LogReader};
 use crate::container::log_recovery::LogRecovery;
 use crate::container::mark::ServiceMark;
 use crate::container::query_link::QueryLink;
+use crate::container::snapshot_files::SnapshotFiles;
 use crate::feed::Feed;
 use crate::host::Host;
 use crate::host::session::CHANNEL_WAIT_MAX;
-use crate::snapshot::files::SnapshotFiles;
-use crate::snapshot::task::SnapshotTask;
+use crate::link::counters::{CommitPosition, ContainerCounters};
+use crate::link::{LogToJoin, ModuleCommand, ModuleLink};
 
 /// A module sends a service one join at a time, so only a few commands can be unread.
 const EARLIER_COMMANDS_MAX: usize = 64;

@@ -3,8 +3,8 @@
 use runtime::{Now, Work};
 
 use super::active::{CycleContext, StopReason};
-use super::counters::{CommitPosition, next_search_time};
 use super::{Container, Running, Stage};
+use crate::link::counters::{CommitPosition, next_search_time};
 
 impl Container {
     /// Starts the service once the files of the loaded snapshot are there. If they do not come, the

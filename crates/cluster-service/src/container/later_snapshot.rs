@@ -11,13 +11,13 @@ use wire::cluster::snapshot_join::{
 use wire::position::Position;
 
 use super::active::StopReason;
-use super::counters::{CommitPosition, is_restart_requested};
-use super::link::ModuleCommand;
 use super::{Container, Running, Stage};
+use crate::archive::SnapshotLoad;
 use crate::fingerprints::Gate;
 use crate::host::Host;
-use crate::managed::read_skips;
-use crate::snapshot::archive::SnapshotLoad;
+use crate::interface::managed::read_skips;
+use crate::link::ModuleCommand;
+use crate::link::counters::{CommitPosition, is_restart_requested};
 
 /// A module of Aeron or of an earlier version does not answer, and neither does a standby.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(5);

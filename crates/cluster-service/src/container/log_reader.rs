@@ -12,8 +12,8 @@ use wire::message::Message as _;
 use wire::position::{Position, SessionId, StreamId};
 use wire::uri::ChannelUri;
 
-use crate::container::link::{LogToJoin, ModuleLink};
 use crate::host::{EventOutcome, Host};
+use crate::link::{LogToJoin, ModuleLink};
 
 /// Maximum number of fragments read in one pass.
 const FRAGMENT_LIMIT: usize = 512;

@@ -14,9 +14,9 @@ use wire::cluster::recording_log::{Entry, EntryKind};
 use wire::position::Position;
 
 use super::active::CycleContext;
-use super::counters::next_search_time;
 use super::log_reader::{IncompleteMessage, Progress, alias};
-use super::playback::{FAILURE_TIMEOUT, Playback, RETRY_INTERVAL};
+use crate::archive::playback::{FAILURE_TIMEOUT, Playback, RETRY_INTERVAL};
+use crate::link::counters::next_search_time;
 
 const FILE_NAME: &str = "recording.log";
 /// Enough for a million entries.

@@ -27,7 +27,7 @@ use wire::cluster::mark::{
 use wire::message::Message;
 use wire::position::Position;
 
-use crate::container::config::Config;
+use crate::config::Config;
 
 /// Length of a memory page in bytes. The error log has at least this length.
 const PAGE_LENGTH: i32 = 4096;

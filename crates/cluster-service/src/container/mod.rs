@@ -15,22 +15,19 @@
 //! because its program lacks the rules of the log, the stage `LaterSnapshot` asks for such a fetch.
 
 pub(crate) mod active;
-pub(crate) mod config;
-pub(crate) mod counters;
 pub(crate) mod event_log;
 mod files;
 mod later_snapshot;
-pub(crate) mod link;
 pub(crate) mod log_reader;
 mod log_recovery;
 pub(crate) mod mark;
-pub(crate) mod playback;
 mod preparing;
 pub(crate) mod query_link;
 mod query_load;
 mod reload;
 mod resource;
 pub(crate) mod service_client;
+mod snapshot_files;
 
 use client::{Client, Connecting, Handle};
 use runtime::duty_cycle::{FullPassTimer, StallTracker};
@@ -38,27 +35,27 @@ use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 use wire::cluster::fingerprint::Receipt;
 use wire::position::Position;
 
+use crate::archive::SnapshotLoad;
+use crate::config::Config;
 use crate::container::active::{Active, CycleContext, StopReason};
-use crate::container::config::Config;
-use crate::container::counters::{
-    CommitPosition, ContainerCounters, GaugeCounters, RecoveryState, is_restart_requested,
-    next_search_time,
-};
 use crate::container::event_log::{Activity, ServiceEvents};
 use crate::container::later_snapshot::LaterSnapshot;
-use crate::container::link::ModuleLink;
 use crate::container::mark::{MarkFileError, ServiceMark};
 use crate::container::preparing::Preparing;
 use crate::container::reload::Reload;
 use crate::container::service_client::ServiceClient;
+use crate::container::snapshot_files::SnapshotFiles;
 use crate::fingerprints::Gate;
 use crate::fingerprints::receipt::{self, Receipts};
 use crate::host::Host;
 use crate::host::failures::Verdict;
-use crate::managed::read_skips;
-use crate::service::ClusteredService;
-use crate::snapshot::archive::SnapshotLoad;
-use crate::snapshot::files::SnapshotFiles;
+use crate::interface::managed::read_skips;
+use crate::interface::service::ClusteredService;
+use crate::link::ModuleLink;
+use crate::link::counters::{
+    CommitPosition, ContainerCounters, GaugeCounters, RecoveryState, is_restart_requested,
+    next_search_time,
+};
 use crate::tables::Tables;
 
 /// Time limit for sending the last acknowledgements.

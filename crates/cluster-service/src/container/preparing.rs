@@ -5,11 +5,11 @@ use runtime::duty_cycle::{FullPassTimer, StallTracker};
 use runtime::{Halt, Now, Work};
 use wire::position::StreamId;
 
-use super::counters::{ContainerCounters, GaugeCounters, PendingCounters};
-use super::link::ModuleLink;
 use super::resource::Resource;
 use super::{Container, Phase, Running, Stage, failed};
-use crate::snapshot::files::SnapshotFiles;
+use crate::container::snapshot_files::SnapshotFiles;
+use crate::link::ModuleLink;
+use crate::link::counters::{ContainerCounters, GaugeCounters, PendingCounters};
 
 pub(super) struct Preparing {
     pub(super) client: Client,

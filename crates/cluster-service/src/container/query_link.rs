@@ -7,9 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use client::{
-    Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Pending, Subscription,
-};
+use client::{Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Subscription};
 use cluster_client::FeedPlace;
 use runtime::background::Workers;
 use runtime::{Nanos, Now, Ports, Work};
@@ -26,19 +24,18 @@ use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::envelope::{Envelope, is_gateway, is_member};
 use wire::position::{Position, StreamId};
 
-use crate::cluster::Event;
-use crate::container::config::Config;
+use crate::config::Config;
 use crate::container::query_load::QueryLoad;
 use crate::feed::reads::{Consumer, Reads};
 use crate::host::Host;
+use crate::interface::cluster::Event;
 use crate::interface::query::{Query, QueryError};
+use crate::link::stream::Stream;
 
 /// Maximum number of fragments that one pass reads, so that queries delay the log only briefly.
 const FRAGMENT_LIMIT: usize = 64;
 /// Once the queries of a pass have taken this long, the log has its turn.
 const TURN: Nanos = Nanos::from_millis(5);
-/// Time until a stream that the driver has refused is requested again.
-const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Maximum length in bytes of the reason for a refusal; the rest is cut off.
 const REASON_LENGTH_MAX: usize = 1_024;
 
@@ -78,34 +75,6 @@ struct Desk {
     /// wait.
     held: VecDeque<(Position, Vec<u8>)>,
     held_bytes: usize,
-}
-
-pub(crate) enum Stream<T> {
-    RequestAt(Nanos),
-    Requested(Pending<T>),
-    Open(Box<T>),
-}
-
-impl<T> Stream<T> {
-    pub(crate) fn poll(
-        &mut self,
-        now: Now,
-        errors: &mut Vec<String>,
-        request: impl FnOnce() -> Pending<T>,
-    ) {
-        match self {
-            Self::RequestAt(at) if *at <= now.mono => *self = Self::Requested(request()),
-            Self::Requested(pending) => match pending.poll() {
-                Ok(None) => {}
-                Ok(Some(stream)) => *self = Self::Open(Box::new(stream)),
-                Err(error) => {
-                    errors.push(format!("cannot open a stream to the consensus module: {error}"));
-                    *self = Self::RequestAt(now.mono + RETRY_INTERVAL);
-                }
-            },
-            Self::RequestAt(_) | Self::Open(_) => {}
-        }
-    }
 }
 
 impl QueryLink {

@@ -6,8 +6,8 @@ use runtime::{Nanos, Now, Work};
 use wire::cluster::fingerprint::ReloadWanted;
 
 use super::active::StopReason;
-use super::counters::{CommitPosition, next_search_time};
 use super::{Container, Running, Stage};
+use crate::link::counters::{CommitPosition, next_search_time};
 
 /// A module of Aeron or of an earlier version does not react.
 const TIMEOUT: Nanos = Nanos::from_secs(30);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use runtime::tables::{Batch, Bytes, KEY_LENGTH_MAX};
 
 use super::store::{Flush, Input, Store};
-use crate::StateHasher;
+use crate::hash::StateHasher;
 
 /// What an entry of a buffer takes besides its bytes.
 const ENTRY_BYTES: usize = 32;

@@ -8,6 +8,7 @@
 //! The log alone decides when a buffer is sealed, so all members write the same files.
 
 mod map;
+pub(crate) mod pin;
 mod range;
 mod records;
 pub(crate) mod store;

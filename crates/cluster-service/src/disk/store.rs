@@ -10,7 +10,7 @@ use runtime::files::Files;
 use runtime::tables::{Batch, Engine, Folders, Manifest, TableFile, Version, damaged};
 
 use super::{DiskMap, Visit};
-use crate::managed::panic_text;
+use crate::panics::panic_text;
 
 thread_local! {
     /// See [`Store::while_spilling`].

@@ -5,9 +5,8 @@
 //!                     \_______ reads ________/
 //! ```
 
-pub(crate) mod fetcher;
+mod fetcher;
 pub(crate) mod reads;
-pub(crate) mod tail;
 
 use runtime::point::is_bug_injected;
 use runtime::snapshot_files::{Retention, Summary};
@@ -19,7 +18,8 @@ use wire::counters::table::service::{FEED_BYTES, FEED_NEWEST, FEED_OLDEST};
 use wire::message::Message as _;
 
 use crate::container::active::CycleContext;
-use fetcher::{Fetcher, Sources};
+use crate::link::sources::Sources;
+use fetcher::Fetcher;
 use reads::Reads;
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_millis(500);

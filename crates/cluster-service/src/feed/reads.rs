@@ -8,7 +8,7 @@ use wire::cluster::feed::{FeedPage, FeedRead, Mark, PageStatus, Start};
 use wire::cluster::private_events::Reader;
 use wire::cluster::query::{AnswerStatus, ServiceAnswer, ServiceQuery, encode_into};
 
-use super::tail::Tail;
+use crate::interface::tail::Tail;
 
 const PAGE_LENGTH: usize = 64 << 10;
 /// A read is answered after this time at the latest, before its client asks another member.

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use runtime::files::Files;
 
-use crate::{ClusteredService, StateHasher};
+use crate::hash::StateHasher;
+use crate::interface::service::ClusteredService;
 
 const EXECUTABLE: &str = "/proc/self/exe";
 const BLOCK_LENGTH: usize = 64 << 10;

@@ -9,8 +9,9 @@ use memory::buffer::AtomicBuffer;
 use runtime::files::{Files, Mapping};
 use wire::cluster::fingerprint::{RECEIPT_FILE_LENGTH, RECEIPT_LENGTH, Receipt};
 
-use crate::managed::HandlerMark;
-use crate::{Config, StateHasher};
+use crate::config::Config;
+use crate::hash::StateHasher;
+use crate::interface::managed::HandlerMark;
 
 /// The receipt of an orderly end. It is synced, so its build removes it durably before it starts.
 const FINAL_SLOT: usize = 0;

@@ -3,7 +3,7 @@
 use wire::numbered::batch::BATCH_LENGTH_MAX;
 use wire::numbered::{AnswerHeader, AnswerStatus, Marked, answers};
 
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 #[derive(Default)]
 pub(super) struct Answers {

@@ -4,9 +4,9 @@ use runtime::files::Files;
 use runtime::tables::Folders;
 
 use super::Host;
+use crate::disk::pin::Pin;
 use crate::disk::store::Damage;
 use crate::disk::{Store, Visit};
-use crate::tables::Pin;
 
 /// The versions at so many requests for snapshots are kept until the member has these snapshots.
 const PINS_MAX: usize = 3;

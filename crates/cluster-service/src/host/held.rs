@@ -2,7 +2,7 @@
 
 use runtime::Nanos;
 
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 /// With this many bytes waiting, a further message counts as back pressured.
 const BYTES_MAX: usize = 64 << 20;

@@ -34,22 +34,23 @@ use wire::cluster::{Role, TimeUnit};
 use wire::numbered::batch::Batch;
 use wire::position::{Position, SessionId};
 
-use crate::cluster::{Cluster, Event, Gauges};
-use crate::container::config::Config;
+use crate::config::Config;
 use crate::disk::Store;
-use crate::feed::tail::Tail;
+use crate::disk::pin::Pin;
 use crate::fingerprints::receipt::Receipts;
 use crate::fingerprints::{Gate, State};
+use crate::hash::next_hash_time;
 use crate::host::failures::Failures;
 use crate::host::read_ahead::ReadAhead;
 use crate::host::session::{Session, Sessions};
-use crate::managed::{self, HandlerMark, Managed, panic_text};
-use crate::requests::Requests;
-use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+use crate::interface::cluster::{Cluster, Event, Gauges};
+use crate::interface::managed::{self, HandlerMark, Managed};
+use crate::interface::requests::Requests;
+use crate::interface::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+use crate::interface::tail::Tail;
+use crate::interface::timeline::Timeline;
+use crate::panics::panic_text;
 use crate::snapshot::pieces::Joiner;
-use crate::state::hash::next_hash_time;
-use crate::state::timeline::Timeline;
-use crate::tables::Pin;
 
 /// What to do after an event has been handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -586,8 +587,7 @@ mod tests {
     use wire::numbered::{Marked, RequestHeader, batch};
 
     use super::*;
-    use crate::service::Step;
-    use crate::snapshot::SnapshotWriter;
+    use crate::snapshot::{SnapshotWriter, Step};
 
     /// A service whose background work sets a timer from the second call on. It panics at every
     /// message, and adds a gauge whenever it is informed of its end.

@@ -13,11 +13,11 @@ use wire::cluster::state_hash::StateHash;
 use wire::position::Position;
 
 use super::Host;
-use crate::Config;
-use crate::cluster::Event;
+use crate::config::Config;
 use crate::fingerprints::build::build_of;
 use crate::fingerprints::receipt::Receipts;
 use crate::fingerprints::{Difference, Gate, State};
+use crate::interface::cluster::Event;
 
 impl Host {
     /// Finds out the build, and what earlier processes have left. Returns the receipt of an orderly

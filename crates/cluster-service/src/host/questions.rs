@@ -3,9 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::Host;
-use crate::ClusteredService;
+use crate::interface::managed::Managed;
 use crate::interface::query::{Query, QueryError};
-use crate::managed::{Managed, panic_text};
+use crate::interface::service::ClusteredService;
+use crate::panics::panic_text;
 
 impl Host {
     /// Lets the service answer a query. If the service panics, the outer error is the text of the

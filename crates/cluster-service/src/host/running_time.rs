@@ -53,9 +53,11 @@ mod tests {
     use wire::position::Position;
 
     use super::*;
-    use crate::snapshot::container_part::{self, LoadProgress};
-    use crate::snapshot::{PendingSnapshot, SnapshotWriter};
-    use crate::{Cluster, ClusterSessionId, ClusteredService, Config, Step};
+    use crate::archive::container_part::{self, LoadProgress};
+    use crate::config::Config;
+    use crate::interface::cluster::Cluster;
+    use crate::interface::service::{ClusterSessionId, ClusteredService};
+    use crate::snapshot::{PendingSnapshot, SnapshotWriter, Step};
 
     const START: i64 = 1_800_000_000_000;
     const HOUR: i64 = 3_600_000;

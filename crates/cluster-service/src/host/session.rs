@@ -10,9 +10,9 @@ use wire::uri::ChannelUri;
 
 use super::answers::Answers;
 use super::held::Held;
-use crate::cluster::{Egress, SendError};
+use crate::interface::cluster::{Egress, SendError};
 use crate::interface::message_claim::MessageClaim;
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 /// How long the container waits for the driver to create the publication to a client, before it
 /// reads the next event. The wait is limited because the client chooses the channel, and may name a

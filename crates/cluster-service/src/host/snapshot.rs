@@ -1,8 +1,7 @@
 //! The calls with which a service writes a snapshot.
 
 use super::{Host, panic_text};
-use crate::service::Step;
-use crate::snapshot::{PendingSnapshot, SnapshotWriter};
+use crate::snapshot::{PendingSnapshot, SnapshotWriter, Step};
 
 impl Host {
     /// Whether the service has begun a snapshot that it has not finished. If so, the next call of

@@ -10,11 +10,11 @@ use client::Handle;
 use wire::cluster::{Role, TimeUnit};
 use wire::position::{Position, StreamId};
 
-use crate::feed::tail::Tail;
 use crate::interface::message_claim::MessageClaim;
-use crate::requests::{MessageTooLong, Requests};
-use crate::service::{ClusterSessionId, TimerId};
-use crate::state::timeline::Timeline;
+use crate::interface::requests::{MessageTooLong, Requests};
+use crate::interface::service::{ClusterSessionId, TimerId};
+use crate::interface::tail::Tail;
+use crate::interface::timeline::Timeline;
 
 pub use emit::EventTooLong;
 pub use recording::Recording;

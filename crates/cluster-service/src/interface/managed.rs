@@ -1,11 +1,9 @@
 //! What a container knows of a typed service: its rules, and the events that it skips.
 
-use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use runtime::event_log::printable;
 use runtime::files::Files;
 use wire::cluster::rules::{
     Choices, LimitState, RANDOM_FORMAT, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport,
@@ -15,15 +13,14 @@ use wire::position::Position;
 
 pub use super::handler_mark::{HandlerMark, unfinished_handlers};
 use crate::disk::{Store, Visit};
-use crate::requests::Requests;
-use crate::{Query, QueryError, StateHasher};
+use crate::hash::StateHasher;
+use crate::interface::query::{Query, QueryError};
+use crate::interface::requests::Requests;
+pub use crate::panics::panic_text;
 
 /// In the cluster directory: a log position or a [`skipped_value`] in each line. `coracle skip`
 /// writes it.
 pub const SKIP_FILE_NAME: &str = "skipped.txt";
-
-/// The message of a panic is cut to this many characters.
-const PANIC_CHARACTERS_MAX: usize = 500;
 
 /// A service whose rules an operator can switch, and whose events an operator can skip.
 pub trait Managed {
@@ -166,18 +163,6 @@ impl TableSize {
 #[must_use]
 pub fn skipped_value(position: i64, path: &str) -> i64 {
     StateHasher::new().word(position).bytes(path.as_bytes()).finish().cast_signed() | i64::MIN
-}
-
-/// The message of a panic as one short line, because it may quote a caller.
-#[must_use]
-pub fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    let text = text.unwrap_or("(no panic message)");
-    match text.char_indices().nth(PANIC_CHARACTERS_MAX) {
-        Some((end, _)) => format!("{}... ({} bytes)", printable(&text[..end]), text.len()),
-        None => printable(text),
-    }
 }
 
 /// The part of a panic's message that names the way past it.

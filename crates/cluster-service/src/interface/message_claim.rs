@@ -4,7 +4,7 @@
 use client::Claim;
 use wire::cluster::ingress::SESSION_HEADER_LENGTH;
 
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 /// Space for a message to a client: see [`Cluster::try_claim`](crate::Cluster::try_claim).
 ///

@@ -8,3 +8,6 @@ pub(crate) mod message_claim;
 pub(crate) mod query;
 pub mod requests;
 pub mod service;
+pub(crate) mod tail;
+pub(crate) mod timeline;
+pub(crate) mod trace;

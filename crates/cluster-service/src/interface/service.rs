@@ -4,10 +4,10 @@ use runtime::{Now, Work};
 use wire::cluster::{CloseReason, Role};
 use wire::position::{Position, SessionId};
 
-use crate::cluster::Cluster;
+use crate::interface::cluster::Cluster;
 use crate::interface::query::{Query, QueryError};
-use crate::snapshot::SnapshotWriter;
-use crate::trace::Payload;
+use crate::interface::trace::Payload;
+use crate::snapshot::{SnapshotWriter, Step};
 
 /// Id of a client's session with the cluster: 1 or higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,15 +30,6 @@ pub struct LeadershipTerm {
     pub log_session_id: SessionId,
     /// Version of the leader's application, as major * 65536 + minor * 256 + patch.
     pub app_version: i32,
-}
-
-/// Whether a service has written its whole snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// Not yet: the container calls [`ClusteredService::take_snapshot`] again.
-    More,
-    /// The snapshot is complete.
-    Done,
 }
 
 /// A replicated state machine.
@@ -254,7 +245,7 @@ pub trait ClusteredService: Send {
 
     /// For typed services.
     #[doc(hidden)]
-    fn as_managed(&mut self) -> Option<&mut dyn crate::managed::Managed> {
+    fn as_managed(&mut self) -> Option<&mut dyn crate::interface::managed::Managed> {
         None
     }
 }

@@ -1,26 +1,30 @@
 //! [`SnapshotWriter`]: collects the messages that a service writes into its snapshot.
 
-pub(crate) mod archive;
-pub(crate) mod container_part;
-pub(crate) mod files;
-pub(crate) mod piece_stream;
 pub(crate) mod pieces;
-pub(crate) mod progress_limit;
 mod records;
 mod sections;
-pub(crate) mod task;
+
+use wire::cluster::ingress::payload_length_max;
 
 use self::sections::{SectionCalls, SectionProgress};
-use crate::requests::PAYLOAD_LENGTH_MAX;
 
 pub use records::{InvalidRecord, encode_words, split_words};
+
+/// Whether a service has written its whole snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Not yet: the container calls [`take_snapshot`](crate::ClusteredService::take_snapshot) again.
+    More,
+    /// The snapshot is complete.
+    Done,
+}
 
 /// Collects the messages of a snapshot. When the snapshot is loaded,
 /// [`on_snapshot`](crate::service::ClusteredService::on_snapshot) gets them in the same order, one
 /// in each call.
 ///
 /// The writer stores messages until they are sent to the archive, so that a write never fails. A
-/// service with much state returns [`Step::More`](crate::service::Step::More) whenever
+/// service with much state returns [`Step::More`] whenever
 /// [`SnapshotWriter::is_full`] is true, and continues after [`SnapshotWriter::last`] in the next
 /// call. [`SnapshotWriter::section`] and [`SnapshotWriter::map`] do both for the service.
 pub struct SnapshotWriter<'a> {
@@ -65,7 +69,7 @@ impl<'a> SnapshotWriter<'a> {
 
     /// Makes this snapshot fail, so that it does not count and nothing is purged for it. The
     /// service goes on, and the error log gets the first cause. Return
-    /// [`Step::Done`](crate::service::Step::Done) afterwards.
+    /// [`Step::Done`] afterwards.
     pub fn fail(&mut self, cause: impl Into<String>) {
         self.pending.failure.get_or_insert_with(|| cause.into());
     }
@@ -85,10 +89,10 @@ impl<'a> SnapshotWriter<'a> {
     /// [`Cluster::longest_message`](crate::Cluster::longest_message).
     #[must_use]
     pub fn longest(&self) -> usize {
-        self.pending.longest.unwrap_or(PAYLOAD_LENGTH_MAX)
+        self.pending.longest.unwrap_or(payload_length_max(i32::MAX))
     }
 
-    /// Whether the service should return [`Step::More`](crate::service::Step::More) now, and
+    /// Whether the service should return [`Step::More`] now, and
     /// continue in the next call.
     #[must_use]
     pub fn is_full(&self) -> bool {

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use std::panic::AssertUnwindSafe;
 
 use super::SnapshotWriter;
-use crate::service::Step;
+use crate::snapshot::Step;
 
 /// How far the sections of one snapshot are written.
 #[derive(Debug, Default)]

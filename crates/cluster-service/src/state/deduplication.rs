@@ -44,7 +44,7 @@ use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch,
 pub use self::disk_keys::DiskKeys;
 use self::forgetting::{OpenSessions, evict_if_full};
 use self::window::{EarlierEpoch, Shared, Window};
-use crate::cluster::Cluster;
+use crate::interface::cluster::Cluster;
 
 /// Limits of a [`Deduplication`]. They must be equal on all members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,9 +20,9 @@ use wire::numbered::reports::{Acknowledgement, DeliveryState, ReportHeader, Repo
 
 use self::queue::Queue;
 use self::transaction::{Transaction, Undo};
-use crate::cluster::Cluster;
-use crate::service::ClusterSessionId;
-use crate::state::hash::StateHasher;
+use crate::hash::StateHasher;
+use crate::interface::cluster::Cluster;
+use crate::interface::service::ClusterSessionId;
 
 /// Limits of an [`Outbox`]. They must be equal on all members. Each report counts with its length
 /// plus 96 bytes for its headers.

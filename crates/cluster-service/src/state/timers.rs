@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::cluster::Cluster;
-use crate::service::TimerId;
+use crate::hash::StateHasher;
+use crate::interface::cluster::Cluster;
+use crate::interface::service::TimerId;
 use crate::snapshot::{InvalidRecord, encode_words, split_words};
-use crate::state::hash::StateHasher;
 
 /// The timers that a service has set, as a part of its state.
 ///

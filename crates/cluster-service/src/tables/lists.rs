@@ -6,8 +6,8 @@ use client::{Handle, ImageAssembler};
 use runtime::{Nanos, Now, Work};
 use wire::cluster::files::{FileList, TableFile};
 
-use crate::container::config::Config;
-use crate::container::playback::Playback;
+use crate::archive::playback::Playback;
+use crate::config::Config;
 
 const FRAGMENT_LIMIT: usize = 50;
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);

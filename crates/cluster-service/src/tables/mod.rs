@@ -23,13 +23,12 @@ use wire::cluster::files::{
 use wire::counters::table::service as rows;
 use wire::message::Message as _;
 
+use crate::config::Config;
 use crate::container::active::CycleContext;
-use crate::container::config::Config;
-use crate::feed::fetcher::Sources;
 use crate::host::Host;
-use crate::snapshot::piece_stream::PieceStream;
+use crate::link::piece_stream::PieceStream;
+use crate::link::sources::Sources;
 use flusher::Flusher;
-pub(crate) use snapshots::Pin;
 use snapshots::Snapshots;
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_secs(1);

@@ -1,27 +1,19 @@
 //! [`Snapshots`]: knows which files the snapshots of a service need, and tells the shelf.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use runtime::Nanos;
 use runtime::snapshot_files::Shelf;
-use runtime::tables::Version;
 use wire::cluster::files::{KeptSnapshots, TableFile, recording_ids};
 use wire::position::Position;
 
 use super::lists::Lists;
-use crate::container::config::Config;
-use crate::disk::store::Flush;
+use crate::config::Config;
+use crate::disk::pin::Pin;
 use crate::host::Host;
 
 /// The module has listed or given up a snapshot before the service has taken this many more.
 const UNLISTED_MAX: usize = 2;
-
-/// The versions of all maps at the position of a snapshot.
-pub(crate) struct Pin {
-    pub(crate) position: Position,
-    pub(crate) flushes: Vec<Arc<Flush>>,
-}
 
 /// The last [`KeptSnapshots`].
 #[derive(Default)]
@@ -57,24 +49,6 @@ struct Basis {
 impl Kept {
     pub(super) const fn is_known(&self) -> bool {
         self.newest.is_some()
-    }
-}
-
-impl Pin {
-    fn versions(&self) -> impl Iterator<Item = &Arc<dyn Version>> {
-        self.flushes.iter().filter_map(|it| it.version())
-    }
-
-    fn is_written(&self) -> bool {
-        self.versions().count() == self.flushes.len()
-    }
-
-    pub(super) fn files(&self) -> Vec<TableFile> {
-        self.versions().flat_map(|it| it.manifest().files.iter().copied()).collect()
-    }
-
-    pub(super) fn is_on(&self, shelf: &Shelf) -> bool {
-        self.is_written() && self.files().iter().all(|it| shelf.has(it))
     }
 }
 

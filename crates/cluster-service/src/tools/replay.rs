@@ -18,15 +18,16 @@ use wire::cluster::{CloseReason, Role};
 use wire::message::Message as _;
 use wire::position::Position;
 
-use crate::cluster::{Cluster, Event};
-use crate::container::config::Config;
+use crate::archive::container_part::{self, LoadProgress};
+use crate::config::Config;
 use crate::host::Host;
-use crate::managed::Managed;
-use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
-use crate::snapshot::container_part::{self, LoadProgress};
-use crate::snapshot::{PendingSnapshot, SnapshotWriter};
-use crate::trace::{LogEvent, Output};
-use crate::{Payload, Query, QueryError};
+use crate::interface::cluster::{Cluster, Event};
+use crate::interface::managed::Managed;
+use crate::interface::query::{Query, QueryError};
+use crate::interface::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+use crate::interface::trace::{Output, Payload};
+use crate::snapshot::{PendingSnapshot, SnapshotWriter, Step};
+use crate::tools::trace::LogEvent;
 
 /// [`Replayer::state`] fails after this many successive calls of `take_snapshot` that write
 /// nothing.

@@ -4,9 +4,9 @@
 use wire::cluster::{Role, TimeUnit};
 use wire::position::Position;
 
-use crate::cluster::{Cluster, Egress, Event, Gauges, SendError};
-use crate::requests::Requests;
-use crate::service::ClusterSessionId;
+use crate::interface::cluster::{Cluster, Egress, Event, Gauges, SendError};
+use crate::interface::requests::Requests;
+use crate::interface::service::ClusterSessionId;
 
 #[derive(Default)]
 pub(crate) struct TestHandle {

@@ -7,12 +7,12 @@ use wire::cluster::service::ToModule;
 use wire::cluster::{CloseReason, Role, TimeUnit};
 use wire::position::Position;
 
-use crate::cluster::{Cluster, Egress, Event, Gauges, SendError};
-use crate::feed::tail::Tail;
+use crate::interface::cluster::{Cluster, Egress, Event, Gauges, SendError};
 use crate::interface::message_claim::MessageClaim;
-use crate::requests::Requests;
-use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, Step, TimerId};
-use crate::snapshot::{PendingSnapshot, SnapshotWriter};
+use crate::interface::requests::Requests;
+use crate::interface::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+use crate::interface::tail::Tail;
+use crate::snapshot::{PendingSnapshot, SnapshotWriter, Step};
 
 /// Calls a service as a container on the leader would, and records what the service does.
 /// docs/bytes/testing.md ("Testing without a cluster") has an example, and lists the differences
@@ -286,7 +286,7 @@ mod tests {
     #[derive(Default)]
     struct Counter {
         count: i64,
-        gauge: Option<crate::cluster::GaugeId>,
+        gauge: Option<crate::interface::cluster::GaugeId>,
     }
 
     impl ClusteredService for Counter {

@@ -8,29 +8,12 @@ use wire::cluster::rules::{Limit, Signal};
 use wire::numbered::batch::Batch;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
-use crate::cluster::Cluster;
-use crate::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+use crate::interface::cluster::Cluster;
+use crate::interface::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
+pub use crate::interface::trace::{Output, Payload};
 
 /// [`Payload::text`] shows at most this many bytes.
 const SHOWN_LENGTH_MAX: usize = 256;
-
-/// Bytes in a format of the service: see [`ClusteredService::describe`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Payload<'a> {
-    /// A message of a client, without the header that `ExactlyOnce` adds.
-    Request(&'a [u8]),
-    /// A message to a client, without the header that `Deduplication` adds.
-    Answer(&'a [u8]),
-    /// A message that a service has offered to the cluster.
-    ServiceMessage(&'a [u8]),
-    /// A message of the service's snapshot.
-    SnapshotRecord(&'a [u8]),
-    /// A query.
-    Query(&'a [u8]),
-    /// An event of the feed.
-    FeedEvent(&'a [u8]),
-}
 
 /// An event of the log, with the arguments that the service receives for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,20 +25,6 @@ pub enum LogEvent {
     SessionClose(ClusterSessionId, CloseReason),
     Timer(TimerId),
     NewTerm(LeadershipTerm),
-}
-
-/// Something that a service has done through its [`Cluster`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[allow(missing_docs)] // The methods of `Cluster` explain the variants.
-pub enum Output {
-    Send(ClusterSessionId, Vec<u8>),
-    ScheduleTimer(TimerId, i64),
-    CancelTimer(TimerId),
-    CloseSession(ClusterSessionId),
-    Offer(Vec<u8>),
-    Fail(String),
-    Emit(Vec<u8>),
 }
 
 impl Payload<'_> {

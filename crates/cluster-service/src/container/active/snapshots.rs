@@ -5,9 +5,9 @@ use wire::cluster::Role;
 use wire::cluster::files::SnapshotProgress;
 
 use super::{Active, CommandedSnapshot, CycleContext, LogState, StopReason};
+use crate::archive::task::{Progress, SnapshotTask};
 use crate::container::log_reader::IncompleteMessage;
 use crate::feed::Feed;
-use crate::snapshot::task::{Progress, SnapshotTask};
 
 /// The files of tables may have to wait for several compactions.
 const TABLES_TIMEOUT: Nanos = Nanos::from_secs(300);

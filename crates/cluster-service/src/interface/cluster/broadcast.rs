@@ -3,7 +3,7 @@
 use wire::counters::table::service::DROPPED_BROADCASTS;
 
 use super::Cluster;
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 impl Cluster<'_> {
     /// Sends a message to each of these sessions. Returns how many of them did not get it because

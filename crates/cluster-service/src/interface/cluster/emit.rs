@@ -6,7 +6,7 @@ use wire::cluster::TimeUnit;
 use wire::cluster::feed::EVENT_LENGTH_MAX;
 
 use super::{Cluster, Event};
-use crate::feed::tail::Tail;
+use crate::interface::tail::Tail;
 
 /// An event was not emitted. All members get the same error. A typed service also gets it for an
 /// event that cannot be encoded or read again.

@@ -5,7 +5,7 @@ use wire::counters::table::CounterRow;
 use wire::counters::table::service::{TABLE_BYTES, TABLE_ROWS};
 
 use super::{Cluster, Gauge, Gauges};
-use crate::managed::TableSize;
+use crate::interface::managed::TableSize;
 
 impl Cluster<'_> {
     #[doc(hidden)]

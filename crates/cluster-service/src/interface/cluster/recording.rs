@@ -6,11 +6,11 @@ use wire::cluster::service::ToModule;
 use wire::position::StreamId;
 
 use super::{Cluster, Egress, Event, SendError};
-use crate::feed::tail::Tail;
 use crate::interface::message_claim::MessageClaim;
-use crate::requests::Requests;
-use crate::service::{ClusterSessionId, TimerId};
-use crate::trace::Output;
+use crate::interface::requests::Requests;
+use crate::interface::service::{ClusterSessionId, TimerId};
+use crate::interface::tail::Tail;
+use crate::interface::trace::Output;
 
 /// Result of [`Cluster::record`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

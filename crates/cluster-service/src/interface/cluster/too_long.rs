@@ -7,7 +7,7 @@ use wire::counters::table::service::TOO_LONG_ANSWERS;
 use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, Marked};
 
 use super::Cluster;
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 impl Cluster<'_> {
     /// Called if a message of `length` bytes exceeds the limit `longest`. Does nothing unless it is
@@ -39,8 +39,9 @@ mod tests {
     use runtime::Nanos;
 
     use super::*;
+    use crate::interface::cluster::SendError;
+    use crate::state::deduplication::{Admission, Deduplication};
     use crate::tools::test_handle::TestHandle;
-    use crate::{Admission, Deduplication, SendError};
 
     const SESSION: ClusterSessionId = ClusterSessionId(1);
 

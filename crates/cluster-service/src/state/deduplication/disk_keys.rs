@@ -9,8 +9,8 @@
 
 use std::collections::VecDeque;
 
-use crate::StateHasher;
 use crate::disk::{DiskMap, Store, Visit};
+use crate::hash::StateHasher;
 use crate::snapshot::split_words;
 
 /// The time for which keys are kept has this many periods. A look-up asks the map of each, and the

@@ -13,7 +13,7 @@ use wire::numbered::attachment::Attachment;
 
 use super::Deduplication;
 use super::window::Window;
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 
 /// At most this many clients are kept because of their sessions, or twice as many as there are
 /// sessions. That bounds the state if the open sessions are unknown, or if clients share them.
@@ -76,7 +76,7 @@ mod tests {
     use wire::numbered::{EpochOpened, OpenEpoch};
 
     use super::*;
-    use crate::{Admission, DeduplicationLimits};
+    use crate::state::deduplication::{Admission, DeduplicationLimits};
 
     fn state() -> Deduplication {
         Deduplication::with_unmarked(DeduplicationLimits { window: 4, clients: 3 })

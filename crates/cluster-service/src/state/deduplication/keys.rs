@@ -14,7 +14,9 @@ use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL, NO_GATEWAY};
 
 use super::records::{KEY, decode_words};
 use super::{Admission, Deduplication, DiskKeys};
-use crate::{Cluster, ClusterSessionId, StateHasher};
+use crate::hash::StateHasher;
+use crate::interface::cluster::Cluster;
+use crate::interface::service::ClusterSessionId;
 
 /// What an entry takes in the maps and on the heap, besides its bytes.
 const OVERHEAD_BYTES: usize = 128;

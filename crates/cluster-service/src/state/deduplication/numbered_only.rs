@@ -4,7 +4,7 @@ use wire::counters::table::service::UNNUMBERED_MESSAGES;
 use wire::numbered::{Marked, NOT_NUMBERED, OpenEpoch, RequestHeader};
 
 use super::{Admission, Deduplication};
-use crate::cluster::Cluster;
+use crate::interface::cluster::Cluster;
 
 impl Deduplication {
     /// Like [`Deduplication::admit`], for a service that accepts only numbered messages. Any other
@@ -34,7 +34,7 @@ impl Deduplication {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::DeduplicationLimits;
+    use crate::state::deduplication::DeduplicationLimits;
     use crate::tools::test_handle::TestHandle;
 
     #[test]

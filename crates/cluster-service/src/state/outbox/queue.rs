@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 
 use wire::numbered::reports::{ReportCheck, checksum};
 
-use crate::cluster::Cluster;
-use crate::service::ClusterSessionId;
-use crate::state::hash::StateHasher;
+use crate::hash::StateHasher;
+use crate::interface::cluster::Cluster;
+use crate::interface::service::ClusterSessionId;
 
 /// Total length of a sent report's three headers (frame, session and report), rounded up.
 pub(super) const OVERHEAD_BYTES: usize = 96;

@@ -2,8 +2,8 @@
 
 use super::Outbox;
 use super::queue::{Queue, QueueEnd};
-use crate::cluster::Cluster;
-use crate::service::ClusterSessionId;
+use crate::interface::cluster::Cluster;
+use crate::interface::service::ClusterSessionId;
 
 /// How to take back one change.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use wire::bytes::{Field, Reader};
 use wire::cluster::snapshot_join::{JoinPhase, PHASE_TYPE};
 use wire::counters::table::{CounterRow, member, service};
 
-use crate::container::config::Config;
+use crate::config::Config;
 
 /// The consensus module's counter of the commit position, up to which the container reads the log.
 #[derive(Clone)]

@@ -1,5 +1,10 @@
 //! Records snapshots in the archive of this node, and loads them.
 
+pub(crate) mod container_part;
+pub(crate) mod playback;
+mod progress_limit;
+pub(crate) mod task;
+
 use archive_client::local::RecordingStart;
 use archive_client::{ArchiveClient, Connecting, Deletion, NoCredentials, RecordingPosition};
 use client::{Action, ExclusivePublication, Handle, ImageAssembler, OfferError};
@@ -8,14 +13,13 @@ use wire::cluster::retention::{RECORD_RATE_KEY, SNAPSHOT_OF_KEY};
 use wire::position::StreamId;
 use wire::uri::ChannelUri;
 
-use crate::container::config::Config;
-use crate::container::playback::Playback;
+use crate::archive::container_part::{self, LoadProgress};
+use crate::archive::playback::Playback;
+use crate::archive::progress_limit::ProgressLimit;
+use crate::config::Config;
 use crate::host::Host;
-use crate::service::Step;
-use crate::snapshot::PendingSnapshot;
-use crate::snapshot::container_part::{self, LoadProgress};
 use crate::snapshot::pieces::Splitter;
-use crate::snapshot::progress_limit::ProgressLimit;
+use crate::snapshot::{PendingSnapshot, Step};
 
 /// Maximum number of fragments read in one pass.
 const FRAGMENT_LIMIT: usize = 50;
@@ -291,7 +295,7 @@ impl Writing {
 
 impl SnapshotRecording {
     /// Called when the snapshot has failed. The caller then lets the service write the rest of its
-    /// state, and drops the output: [`task`](crate::snapshot::task) explains why.
+    /// state, and drops the output: [`task`](crate::archive::task) explains why.
     ///
     /// The returned `PendingSnapshot` contains the last message that the service wrote, if there is
     /// one. The service may need this message to know where to continue. The returned

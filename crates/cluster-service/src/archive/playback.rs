@@ -10,13 +10,13 @@ use runtime::{Nanos, Now, Work};
 use wire::position::{Position, StreamId};
 use wire::uri::ChannelUri;
 
-use crate::container::config::Config;
-use crate::snapshot::archive::{Archive, Cause};
-use crate::snapshot::progress_limit::ProgressLimit;
+use crate::archive::progress_limit::ProgressLimit;
+use crate::archive::{Archive, Cause};
+use crate::config::Config;
 
-pub(super) const RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
+pub(crate) const RETRY_INTERVAL: Nanos = Nanos::from_millis(500);
 /// How long replays may fail at the same position.
-pub(super) const FAILURE_TIMEOUT: Nanos = Nanos::from_secs(60);
+pub(crate) const FAILURE_TIMEOUT: Nanos = Nanos::from_secs(60);
 const STOP_POLL_INTERVAL: Nanos = Nanos::from_millis(10);
 
 pub(crate) struct Playback {

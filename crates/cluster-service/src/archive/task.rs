@@ -21,11 +21,10 @@ use client::Handle;
 use runtime::{Nanos, Now, Work};
 use wire::position::Position;
 
-use crate::container::config::Config;
+use crate::archive::{RecordingDeletion, SnapshotRecording};
+use crate::config::Config;
 use crate::host::Host;
-use crate::service::Step;
-use crate::snapshot::PendingSnapshot;
-use crate::snapshot::archive::{RecordingDeletion, SnapshotRecording};
+use crate::snapshot::{PendingSnapshot, Step};
 
 /// Time limit for a service to write the rest of a failed snapshot.
 const FINISHING_TIMEOUT: Nanos = Nanos::from_secs(60);

@@ -17,8 +17,8 @@ use wire::message::Message as _;
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, key};
 
-use crate::container::config::Config;
-use crate::container::query_link::Stream;
+use crate::config::Config;
+use crate::link::stream::Stream;
 use crate::tables::Tables;
 
 const FRAGMENT_LIMIT: usize = 16;

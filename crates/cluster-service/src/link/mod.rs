@@ -1,6 +1,11 @@
 //! The two streams between the container and the consensus module: commands of the module, and
 //! acknowledgements and requests of the service.
 
+pub(crate) mod counters;
+pub(crate) mod piece_stream;
+pub(crate) mod sources;
+pub(crate) mod stream;
+
 use std::collections::VecDeque;
 
 use client::{
@@ -19,7 +24,7 @@ use wire::message::Message;
 use wire::position::Position;
 use wire::uri::{ChannelUri, key};
 
-use crate::requests::Requests;
+use crate::interface::requests::Requests;
 
 /// Maximum number of acknowledgements that wait to be sent. The module waits for an acknowledgement
 /// before it sends more commands, so the queue is normally short. The limit is reached only if the

@@ -13,7 +13,7 @@ use wire::message::Message;
 
 use crate::host::Host;
 use crate::host::session::Session;
-use crate::service::ClusterSessionId;
+use crate::interface::service::ClusterSessionId;
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 
 /// Writes the container's part of a snapshot.
@@ -164,9 +164,10 @@ fn on_begin_marker(host: &mut Host, marker: &SnapshotMarker) -> Result<(), Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Cluster, Egress};
-    use crate::container::config::Config;
-    use crate::service::{ClusteredService, Step};
+    use crate::config::Config;
+    use crate::interface::cluster::{Cluster, Egress};
+    use crate::interface::service::ClusteredService;
+    use crate::snapshot::Step;
     use wire::position::Position;
 
     struct RejectingService;

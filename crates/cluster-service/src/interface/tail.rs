@@ -20,7 +20,7 @@ pub(crate) struct Tail {
     /// Events after this number wait for a fingerprint. They are neither served nor stored.
     pub(crate) released: i64,
     /// Whether the state waits for a fingerprint. It may then lack events that a quorum has.
-    pub(super) is_in_doubt: bool,
+    pub(crate) is_in_doubt: bool,
 }
 
 impl Default for Tail {
@@ -47,17 +47,17 @@ impl Tail {
     }
 
     /// The newest event that consumers may see.
-    pub(super) fn newest_released(&self) -> i64 {
+    pub(crate) fn newest_released(&self) -> i64 {
         self.newest().min(self.released)
     }
 
     /// How many of the complete chunks the keeper may take.
-    pub(super) fn released_chunk_count(&self) -> usize {
+    pub(crate) fn released_chunk_count(&self) -> usize {
         self.sealed.partition_point(|it| it.last.number <= self.released)
     }
 
     /// The chunk after those.
-    pub(super) fn current(&self) -> &Chunk {
+    pub(crate) fn current(&self) -> &Chunk {
         self.sealed.get(self.released_chunk_count()).unwrap_or(&self.open)
     }
 
