@@ -37,9 +37,11 @@ use crate::container::mark::ServiceMark;
 use crate::container::query_link::QueryLink;
 use crate::container::snapshot_files::SnapshotFiles;
 use crate::feed::Feed;
+use crate::feed::files::FeedFiles;
 use crate::host::Host;
 use crate::host::session::CHANNEL_WAIT_MAX;
 use crate::link::counters::{CommitPosition, ContainerCounters};
+use crate::link::cycle::Cycle;
 use crate::link::{LogToJoin, ModuleCommand, ModuleLink};
 
 /// A module sends a service one join at a time, so only a few commands can be unread.
@@ -60,6 +62,13 @@ pub(crate) struct CycleContext<'a> {
 }
 
 impl CycleContext<'_> {
+    /// The parts for the feed and the tables.
+    #[inline]
+    pub(super) fn split(&mut self) -> (Cycle<'_>, &mut FeedFiles) {
+        let Self { config, handle, host, link, counters, pending_errors, files, .. } = self;
+        (Cycle { config, handle, host, link, counters, pending_errors }, &mut files.feed)
+    }
+
     /// When to ask again, if the service may execute nothing now: the driver is still opening the
     /// channel to a client, or the disk is far behind.
     #[inline]
@@ -70,7 +79,8 @@ impl CycleContext<'_> {
 
     #[inline]
     fn disk_wait(&self, now: Now) -> Option<Nanos> {
-        let feed = Feed::is_full(self).then(|| now.mono + CHANNEL_WAIT_MAX);
+        let feed =
+            Feed::is_full(&self.host.tail, &self.files.feed).then(|| now.mono + CHANNEL_WAIT_MAX);
         feed.or_else(|| self.files.tables.as_ref()?.pause_end(now.mono))
     }
 }
@@ -201,10 +211,11 @@ impl Active {
 
     #[inline]
     fn serve_feed(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
-        if !self.feed.is_used(cycle) {
+        if !self.feed.is_used(&cycle.host.tail) {
             return Work::NONE;
         }
-        self.feed.do_work(cycle, now, &mut |answer| {
+        let (mut cycle, files) = cycle.split();
+        self.feed.do_work(&mut cycle, files, now, &mut |answer| {
             self.queries.as_mut().is_some_and(|link| link.send(answer))
         })
     }
@@ -239,7 +250,9 @@ impl Active {
         if let Some(command) = cycle.link.poll()? {
             match (command, cycle.host.managed()) {
                 (ModuleCommand::Skip(all), Some(it)) => all.into_iter().for_each(|at| it.skip(at)),
-                (ModuleCommand::FeedSources(bytes), _) => self.feed.on_sources(&bytes, cycle),
+                (ModuleCommand::FeedSources(bytes), _) => {
+                    self.feed.on_sources(&bytes, &mut cycle.files.feed)
+                }
                 (command, _) => self.on_command(command),
             }
             done += 1;

@@ -32,7 +32,7 @@ impl Container {
         let Some(mut tables) = running.files.tables.take_if(|_| has_module) else {
             return Work::NONE;
         };
-        let work = tables.poll(&mut self.cycle(running), now);
+        let work = tables.poll(&mut self.cycle(running).split().0, now);
         running.files.tables = Some(tables);
         work
     }

@@ -3,14 +3,12 @@
 //! service has started, and after it has failed.
 
 use std::io;
-use std::path::PathBuf;
 
 use client::{ExclusivePublication, FragmentAssembler, Handle, OfferError, Resource, Subscription};
-use runtime::snapshot_files::{Keeper, Stored, Task};
+use runtime::snapshot_files::{Stored, Task};
 use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::files::{
-    FileKind, FilePiece, FileRequest, PIECE_LENGTH_MAX, PieceStatus, TableFile, feed_folder,
-    request_stream,
+    FileKind, FilePiece, FileRequest, PIECE_LENGTH_MAX, PieceStatus, TableFile, request_stream,
 };
 use wire::cluster::query::encode_into;
 use wire::message::Message as _;
@@ -18,6 +16,7 @@ use wire::position::StreamId;
 use wire::uri::{ChannelUri, key};
 
 use crate::config::Config;
+use crate::feed::files::FeedFiles;
 use crate::link::stream::Stream;
 use crate::tables::Tables;
 
@@ -34,11 +33,7 @@ const IDLE_TIMEOUT: Nanos = Nanos::from_secs(15);
 const BURST: Nanos = Nanos::from_millis(4);
 
 pub(crate) struct SnapshotFiles {
-    ports: Ports,
-    folder: PathBuf,
-    bytes_per_second: i64,
-    /// From the first event or request on.
-    pub(crate) keeper: Option<Box<Keeper>>,
+    pub(crate) feed: FeedFiles,
     /// `None` unless the service is typed.
     pub(crate) tables: Option<Box<Tables>>,
     requests: Stream<Subscription>,
@@ -67,12 +62,8 @@ struct Answer {
 
 impl SnapshotFiles {
     pub(crate) fn new(config: &Config, ports: &Ports, tables: Option<Box<Tables>>) -> Self {
-        let parent = config.feed_directory.as_ref().unwrap_or(&config.directory);
         Self {
-            ports: ports.clone(),
-            folder: parent.join(feed_folder(config.service_id)),
-            bytes_per_second: config.feed_rate,
-            keeper: None,
+            feed: FeedFiles::new(config, ports),
             tables,
             requests: Stream::RequestAt(Nanos(i64::MIN)),
             assembler: FragmentAssembler::new(),
@@ -80,13 +71,6 @@ impl SnapshotFiles {
             next_piece: Nanos(i64::MIN),
             buffer: Vec::new(),
         }
-    }
-
-    #[inline]
-    pub(crate) fn keeper(&mut self, now: Nanos) -> &mut Keeper {
-        self.keeper.get_or_insert_with(|| {
-            Box::new(Keeper::new(&self.ports, self.folder.clone(), self.bytes_per_second, now))
-        })
     }
 
     /// Answers requests, at the rate of the feed.
@@ -109,7 +93,7 @@ impl SnapshotFiles {
         for request in requests.filter(|it| it.service_id == config.service_id) {
             self.on_request(&request, handle, now);
         }
-        let (mut work, rate) = (Work::done(received.len()), self.bytes_per_second.max(1 << 20));
+        let (mut work, rate) = (Work::done(received.len()), config.feed_rate.max(1 << 20));
         self.askers.retain_mut(|asker| {
             match asker.send(&mut self.buffer, now >= self.next_piece, now) {
                 Ok(None) => {}
@@ -130,7 +114,7 @@ impl SnapshotFiles {
             true
         });
         // Until the service has started, nothing else lets the keeper list its folder.
-        if let Some(keeper) = self.keeper.as_mut().filter(|it| !it.is_listed()) {
+        if let Some(keeper) = self.feed.keeper.as_mut().filter(|it| !it.is_listed()) {
             work = work.and(keeper.poll(now, errors));
         }
         if work.done > 0 && !self.askers.is_empty() {
@@ -149,7 +133,9 @@ impl SnapshotFiles {
             return;
         }
         let opened = match kind {
-            FileKind::Events => self.keeper(now).open(name).map(|(span, task)| (span.name(), task)),
+            FileKind::Events => {
+                self.feed.keeper(now).open(name).map(|(span, task)| (span.name(), task))
+            }
             FileKind::Table => match (&mut self.tables, TableFile::parse(name)) {
                 (Some(tables), Some(file)) => Ok((file.name(), tables.shelf.open(file))),
                 _ => Err(PieceStatus::Missing),

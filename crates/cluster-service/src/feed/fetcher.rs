@@ -1,9 +1,10 @@
 //! [`Fetcher`]: asks other members for the files that a keeper lacks.
 
+use runtime::snapshot_files::Keeper;
 use runtime::{Now, Work};
 use wire::cluster::files::FileKind;
 
-use crate::container::active::CycleContext;
+use crate::link::cycle::Cycle;
 use crate::link::piece_stream::PieceStream;
 use crate::link::sources::Sources;
 
@@ -18,12 +19,11 @@ impl Fetcher {
         Self { sources, pieces: PieceStream::new(FileKind::Events) }
     }
 
-    pub(super) fn poll(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
-        if let Some(wanted) = cycle.files.keeper(now.mono).take_request() {
+    pub(super) fn poll(&mut self, cycle: &mut Cycle<'_>, keeper: &mut Keeper, now: Now) -> Work {
+        if let Some(wanted) = keeper.take_request() {
             self.pieces.ask(wanted, &self.sources.own_channel, cycle.handle);
         }
         let sent = usize::from(self.pieces.send(cycle));
-        let keeper = cycle.files.keeper(now.mono);
         Work::done(sent + self.pieces.receive(|piece| keeper.on_piece(piece, now.mono)))
     }
 }

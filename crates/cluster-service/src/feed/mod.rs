@@ -6,6 +6,7 @@
 //! ```
 
 mod fetcher;
+pub(crate) mod files;
 pub(crate) mod reads;
 
 use runtime::point::is_bug_injected;
@@ -17,9 +18,11 @@ use wire::cluster::query::ServiceAnswer;
 use wire::counters::table::service::{FEED_BYTES, FEED_NEWEST, FEED_OLDEST};
 use wire::message::Message as _;
 
-use crate::container::active::CycleContext;
+use crate::interface::tail::Tail;
+use crate::link::cycle::Cycle;
 use crate::link::sources::Sources;
 use fetcher::Fetcher;
+use files::FeedFiles;
 use reads::Reads;
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_millis(500);
@@ -44,9 +47,8 @@ pub(crate) struct Feed {
 impl Feed {
     /// Whether the service has to wait for the disk.
     #[inline]
-    pub(crate) fn is_full(cycle: &CycleContext<'_>) -> bool {
-        let tail = &cycle.host.tail;
-        cycle.files.keeper.as_deref().is_some_and(|keeper| {
+    pub(crate) fn is_full(tail: &Tail, files: &FeedFiles) -> bool {
+        files.keeper.as_deref().is_some_and(|keeper| {
             let count = keeper.unwritten_count() + tail.released_chunk_count();
             count * tail.chunk_length >= UNWRITTEN_BYTES_MAX
         })
@@ -55,13 +57,14 @@ impl Feed {
     /// Whether all complete chunks are on the disk, and the host has the list for a snapshot. A
     /// snapshot waits for that, because no replay emits the events before it again.
     pub(crate) fn prepare_snapshot(
-        cycle: &mut CycleContext<'_>,
+        cycle: &mut Cycle<'_>,
+        files: &mut FeedFiles,
         now: Nanos,
     ) -> Result<bool, String> {
         if cycle.host.tail.open.before.number == 0 {
             return Ok(true);
         }
-        let (retention, keeper) = (retention(cycle), cycle.files.keeper(now));
+        let (retention, keeper) = (retention(cycle), files.keeper(now));
         if !keeper.is_listed() || keeper.unwritten_count() > 0 || !cycle.host.tail.sealed.is_empty()
         {
             return keeper.failure().map_or(Ok(false), |it| Err(it.to_string()));
@@ -73,9 +76,8 @@ impl Feed {
     }
 
     /// Takes the module's answer.
-    pub(crate) fn on_sources(&mut self, message: &[u8], cycle: &mut CycleContext<'_>) {
-        let (Ok(message), Some(keeper)) = (FeedSources::decode(message), &mut cycle.files.keeper)
-        else {
+    pub(crate) fn on_sources(&mut self, message: &[u8], files: &mut FeedFiles) {
+        let (Ok(message), Some(keeper)) = (FeedSources::decode(message), &mut files.keeper) else {
             return;
         };
         let sources = Sources::new(&message);
@@ -86,37 +88,38 @@ impl Feed {
     }
 
     #[inline]
-    pub(crate) fn is_used(&self, cycle: &CycleContext<'_>) -> bool {
-        cycle.host.tail.newest() > 0 || !self.reads.is_empty() || self.next_review.is_none()
+    pub(crate) fn is_used(&self, tail: &Tail) -> bool {
+        tail.newest() > 0 || !self.reads.is_empty() || self.next_review.is_none()
     }
 
     pub(crate) fn do_work(
         &mut self,
-        cycle: &mut CycleContext<'_>,
+        cycle: &mut Cycle<'_>,
+        files: &mut FeedFiles,
         now: Now,
         send: &mut dyn FnMut(&ServiceAnswer<'_>) -> bool,
     ) -> Work {
         let work = match cycle.host.tail.open.before.number {
             0 => Work::NONE,
-            _ => self.keep_files(cycle, now),
+            _ => self.keep_files(cycle, files, now),
         };
         let mut next_review = self.next_review.unwrap_or(now.mono);
         if work.done > 0 {
             next_review = next_review.min(now.mono + REVIEW_DELAY);
         }
         if now.mono >= next_review {
-            let is_reported = self.review(cycle, now.mono);
+            let is_reported = self.review(cycle, files, now.mono);
             next_review = now.mono + if is_reported { REVIEW_INTERVAL } else { REVIEW_DELAY };
         }
         self.next_review = Some(next_review);
         cycle.host.tail.is_in_doubt = !cycle.host.gate.releases(cycle.host.gate.last_event());
-        let events = (&cycle.host.tail, cycle.files.keeper.as_deref_mut());
+        let events = (&cycle.host.tail, files.keeper.as_deref_mut());
         work.and(self.reads.serve(events, (cycle.config.feed_rate, now.mono), send))
             .due(next_review)
     }
 
-    fn keep_files(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
-        let (host, keeper) = (&mut *cycle.host, cycle.files.keeper(now.mono));
+    fn keep_files(&mut self, cycle: &mut Cycle<'_>, files: &mut FeedFiles, now: Now) -> Work {
+        let (host, keeper) = (&mut *cycle.host, files.keeper(now.mono));
         if self.next_review.is_none() {
             keeper.adopt(&std::mem::take(&mut host.files));
         }
@@ -128,14 +131,14 @@ impl Feed {
             host.failure = Some(failure.to_string());
             return Work::done(1);
         }
-        work.and(self.fetcher.as_mut().map_or(Work::NONE, |it| it.poll(cycle, now)))
+        work.and(self.fetcher.as_mut().map_or(Work::NONE, |it| it.poll(cycle, keeper, now)))
     }
 
     /// Deletes what has expired, and shows the state. Returns whether the module knows it.
-    fn review(&mut self, cycle: &mut CycleContext<'_>, now: Nanos) -> bool {
+    fn review(&mut self, cycle: &mut Cycle<'_>, files: &mut FeedFiles, now: Nanos) -> bool {
         let (retention, newest) = (retention(cycle), cycle.host.tail.newest());
         let has_files = cycle.host.tail.open.before.number > 0;
-        let (summary, failure) = match cycle.files.keeper.as_deref_mut().filter(|_| has_files) {
+        let (summary, failure) = match files.keeper.as_deref_mut().filter(|_| has_files) {
             Some(keeper) => {
                 keeper.expire(retention);
                 (keeper.summary(), keeper.failure().map_or(0, |it| if it.is_full { 1 } else { 2 }))
@@ -169,7 +172,7 @@ impl Feed {
     }
 }
 
-fn retention(CycleContext { config, host, .. }: &CycleContext<'_>) -> Retention {
+fn retention(Cycle { config, host, .. }: &Cycle<'_>) -> Retention {
     let age = Some(config.feed_age.0.as_millis()).filter(|age| *age > 0);
     let time_min = age.map_or(i64::MIN, |age| host.timeline.time_before(host.event.millis(), age));
     let bytes_max = if config.feed_size > 0 { config.feed_size } else { u64::MAX };

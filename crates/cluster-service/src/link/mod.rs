@@ -2,6 +2,7 @@
 //! acknowledgements and requests of the service.
 
 pub(crate) mod counters;
+pub(crate) mod cycle;
 pub(crate) mod piece_stream;
 pub(crate) mod sources;
 pub(crate) mod stream;

@@ -8,7 +8,7 @@ use wire::message::Message as _;
 use wire::position::StreamId;
 use wire::uri::{ChannelUri, key};
 
-use crate::container::active::CycleContext;
+use crate::link::cycle::Cycle;
 
 const FIRST_STREAM: i32 = 1;
 const FRAGMENT_LIMIT: usize = 64;
@@ -43,7 +43,7 @@ impl PieceStream {
     }
 
     /// Returns whether a request was sent.
-    pub(crate) fn send(&mut self, cycle: &mut CycleContext<'_>) -> bool {
+    pub(crate) fn send(&mut self, cycle: &mut Cycle<'_>) -> bool {
         let response_stream_id = self.stream_id().0;
         let subscription = match self.pieces.as_mut().map(Resource::poll) {
             Some(Ok(Some(subscription))) => subscription,

@@ -24,8 +24,8 @@ use wire::counters::table::service as rows;
 use wire::message::Message as _;
 
 use crate::config::Config;
-use crate::container::active::CycleContext;
 use crate::host::Host;
+use crate::link::cycle::Cycle;
 use crate::link::piece_stream::PieceStream;
 use crate::link::sources::Sources;
 use flusher::Flusher;
@@ -141,7 +141,7 @@ impl Tables {
     }
 
     /// One pass. The review comes first, so that the shelf deletes by the newest facts.
-    pub(crate) fn poll(&mut self, cycle: &mut CycleContext<'_>, now: Now) -> Work {
+    pub(crate) fn poll(&mut self, cycle: &mut Cycle<'_>, now: Now) -> Work {
         if self.receive_kept(cycle) || now.mono >= self.run.next_review {
             self.review(cycle, now.mono);
         }
@@ -159,7 +159,7 @@ impl Tables {
         work.and(self.copy(cycle, now.mono)).due(self.run.next_review)
     }
 
-    fn receive_kept(&mut self, cycle: &mut CycleContext<'_>) -> bool {
+    fn receive_kept(&mut self, cycle: &mut Cycle<'_>) -> bool {
         let mut is_changed = false;
         for bytes in std::mem::take(&mut cycle.link.kept_snapshots) {
             let message = KeptSnapshots::decode(&bytes).ok();
@@ -171,7 +171,7 @@ impl Tables {
         is_changed
     }
 
-    fn review(&mut self, cycle: &mut CycleContext<'_>, now: Nanos) {
+    fn review(&mut self, cycle: &mut Cycle<'_>, now: Nanos) {
         let snapshots = &mut self.run.snapshots;
         snapshots.loading.take_if(|_| cycle.host.is_running() && snapshots.kept.is_known());
         self.uses_shelf |= snapshots.instruct(&mut self.shelf, cycle.host, now);
@@ -193,7 +193,7 @@ impl Tables {
     }
 
     /// Returns whether the module knows the present state.
-    fn report(&mut self, cycle: &mut CycleContext<'_>) -> bool {
+    fn report(&mut self, cycle: &mut Cycle<'_>) -> bool {
         let snapshots = &self.run.snapshots;
         let lost: Vec<_> = snapshots.lost(&self.shelf).take(RECORDING_IDS_MAX).collect();
         let report = encoded(&TableReport {
@@ -220,7 +220,7 @@ impl Tables {
         true
     }
 
-    fn copy(&mut self, cycle: &mut CycleContext<'_>, now: Nanos) -> Work {
+    fn copy(&mut self, cycle: &mut Cycle<'_>, now: Nanos) -> Work {
         let Run { copying, next_question, .. } = &mut self.run;
         if self.shelf.lacking_count() == 0 {
             (*copying, *next_question) = (None, now);

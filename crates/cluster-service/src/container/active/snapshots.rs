@@ -162,7 +162,8 @@ fn prepare_files(
         true => Ok(false),
         false => Err(cause.to_string()),
     };
-    if !Feed::prepare_snapshot(cycle, now.mono)? {
+    let (mut parts, files) = cycle.split();
+    if !Feed::prepare_snapshot(&mut parts, files, now.mono)? {
         return within(cycle.config.archive_timeout, "the disk does not sync the feed");
     }
     match cycle.files.tables.as_mut().map_or(Ok(true), |it| it.prepare_snapshot(cycle.host))? {
