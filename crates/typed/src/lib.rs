@@ -7,16 +7,15 @@
 
 mod codec;
 mod context;
-mod json;
+mod data;
+#[doc(hidden)]
+pub mod derived;
 mod runner;
-mod secret;
 mod service;
 mod state;
 mod testing;
 #[cfg(test)]
 mod tests;
-mod unknown_fields;
-mod versions;
 
 // The derived code names `::coracle::typed`.
 #[cfg(test)]
@@ -25,11 +24,13 @@ extern crate self as coracle;
 use crate as typed;
 
 pub use codec::{Codec, Refusal};
-pub use context::{Context, QueryContext};
+pub use context::options::Options;
+pub use context::{Context, Events, OnTimer, QueryContext, Reports};
+pub use data::Data;
 pub use runner::Typed;
-pub use service::{Events, OnTimer, Options, Reports, Service};
+pub use service::Service;
+pub use service::versions::Previous;
 pub use state::State;
-pub use state::data::Data;
 pub use state::digits::Digits;
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
@@ -38,14 +39,14 @@ pub use state::timers::Timers;
 pub use testing::TestService;
 #[doc(hidden)]
 pub use testing::events_for;
-pub use versions::Previous;
 #[doc(hidden)]
 pub use {
+    codec::messages::decode_data,
     codec::{DESCRIBE_TYPES, EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, encode_request},
+    data::loss::Unfit,
     state::disk::{AnyDiskTable, DiskIndex, Scrutiny},
     state::indexed::{Entries, Has, Upkeep},
     state::json_rows::JsonRows,
-    state::messages::decode_data,
     state::table::AnyTable,
-    state::{Field, Part, Stored, Unfit, derived, timers::AnyTimers},
+    state::{Field, Part, Stored, timers::AnyTimers},
 };

@@ -11,8 +11,14 @@ use wire::numbered::envelope::is_gateway;
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
-use crate::runner::choices::{Declared, is_user};
-use crate::{Codec, Data, Events, Refusal, Reports, Service, Typed, decode_data, encode_request};
+use crate::codec::messages::decode_data;
+use crate::codec::{Codec, Refusal, encode_request};
+use crate::context::{Events, Reports};
+use crate::data::Data;
+use crate::runner::Typed;
+use crate::runner::choices::is_user;
+use crate::service::Service;
+use crate::service::declared::Declared;
 
 const SESSION: i64 = 1;
 

@@ -8,7 +8,7 @@ use cluster_service::{SnapshotWriter, Step};
 
 use super::Runner;
 use super::snapshot::{ANSWERS, FIELD, HEAD, MAPS, REPORTS, named, read_back};
-use crate::Stored as _;
+use crate::state::Stored as _;
 
 /// A table with fewer bytes is encoded at once.
 const LARGE_BYTES_MIN: usize = 64 << 10;

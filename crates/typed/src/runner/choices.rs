@@ -1,24 +1,12 @@
 //! What a version of a service chooses, and which versions follow the defaults of format 9
 //! (docs/internals/typed.md).
 
-use std::panic::catch_unwind;
-
 use serde::{Deserialize, Serialize};
 use wire::cluster::rules::{Choices, DEFAULTS_FORMAT};
 
 use super::Runner;
-use crate::service::ask_may_receive;
-use crate::versions::Version;
-use crate::{Data as _, Service};
-
-/// What the program says about a version.
-#[derive(Clone, Copy)]
-pub(crate) struct Declared {
-    err_keeps_changes: Option<bool>,
-    admits_users: bool,
-    answers_result: bool,
-    lacks_may_receive: fn() -> bool,
-}
+use crate::service::declared::Declared;
+use crate::service::versions::Version;
 
 /// What the log says about the version in force. The constants of a program never replace it.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -28,42 +16,6 @@ pub(super) struct LoggedChoices {
     admits_users: bool,
     /// The first rules that had choices; 0 in a cluster that began with them.
     since: u32,
-}
-
-impl Declared {
-    pub(crate) fn of<S: Service>() -> Self {
-        Self {
-            err_keeps_changes: S::ERR_KEEPS_CHANGES,
-            admits_users: S::ADMITS_USERS,
-            answers_result: S::Answer::IS_ERR.is_some(),
-            lacks_may_receive: lacks_may_receive::<S>,
-        }
-    }
-
-    pub(crate) fn choices(self) -> Choices {
-        let err_keeps_changes = self.err_keeps_changes.unwrap_or(false);
-        Choices { err_keeps_changes, admits_users: self.admits_users }
-    }
-
-    const fn sets_a_constant(self) -> bool {
-        self.err_keeps_changes.is_some() || self.admits_users
-    }
-
-    fn check_receivers(self, rules: u32) -> Result<(), String> {
-        if !(self.lacks_may_receive)() {
-            return Ok(());
-        }
-        Err(format!(
-            "rules {rules} send reports, and do not say who may receive them: implement \
-             Service::may_receive (docs/services/reports.md)"
-        ))
-    }
-}
-
-fn lacks_may_receive<S: Service>() -> bool {
-    // The default of the method does not panic.
-    let is_default = || ask_may_receive(&S::default(), "", 0).is_none();
-    S::implements_reports() && catch_unwind(is_default).unwrap_or(false)
 }
 
 pub(crate) fn is_user(principal: &[u8]) -> bool {

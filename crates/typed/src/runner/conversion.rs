@@ -5,20 +5,17 @@ use std::mem::replace;
 use cluster_service::Outbox;
 
 use super::migration::is_same_type;
-use super::rules::Rules;
 use super::snapshot::EMPTY_TABLE;
-use crate::{Scrutiny, Stored, Unfit};
+use crate::data::loss::Unfit;
+use crate::service::rules::Rules;
+use crate::service::versions::{CheckReport, REPORTS, path_in};
+use crate::state::Stored;
+use crate::state::disk::Scrutiny;
 
 /// A conversion ends when this many paths are lost that the program has not named.
 const LOSSES_MAX: usize = 32;
 /// An empty table, list or map, and `None`, in MessagePack.
 const EMPTY_RECORDS: [&[u8]; 4] = [EMPTY_TABLE, b"\x90", b"\x80", b"\xc0"];
-
-/// The kept reports, in the place of a field's name in a path.
-pub(crate) const REPORTS: &str = "Report";
-
-/// See [`State::check_kept_report`](crate::State::check_kept_report).
-pub(crate) type CheckReport = fn(&[u8], &[&str]) -> Result<(), Unfit>;
 
 /// Goes on after a loss, so that one refusal names all of them.
 pub(super) struct Conversion {
@@ -29,12 +26,6 @@ pub(super) struct Conversion {
     /// A state on which each record is tried first. Without it, the result is incomplete after a
     /// loss.
     scratch: Option<Box<dyn Rules>>,
-}
-
-/// The part of `path` below `field`, which is empty for the field itself.
-pub(crate) fn path_in<'a>(field: &str, path: &'a str) -> Option<&'a str> {
-    path.strip_prefix(field)
-        .and_then(|it| if it.is_empty() { Some(it) } else { it.strip_prefix('.') })
 }
 
 impl Conversion {

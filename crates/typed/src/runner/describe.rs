@@ -6,11 +6,11 @@ use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::{Acknowledgement, ReportCheck, ReportHeader, ReportStatus};
 
 use super::Runner;
-use super::rules::Rules;
 use super::snapshot::{ANSWERS, FIELD, HEAD, MAPS, REPORTS, split_name};
-use crate::Stored;
 use crate::codec::decode;
-use crate::state::hash::hash_of;
+use crate::data::hash::hash_of;
+use crate::service::rules::Rules;
+use crate::state::Stored;
 
 impl Runner {
     pub(super) fn describe(&self, payload: Payload<'_>) -> Option<String> {

@@ -13,7 +13,7 @@ use cluster_service::snapshot::{encode_words, split_words};
 
 use super::Runner;
 use super::snapshot::{named, split_name, unrestorable};
-use crate::Stored;
+use crate::state::Stored;
 use crate::state::disk::{Scrutiny, row_records};
 
 type MapRecords = Box<dyn Iterator<Item = Vec<u8>> + Send>;

@@ -8,7 +8,7 @@ use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
 use super::transaction::Handler;
-use crate::Refusal::{self, Forbidden, Invalid, QuotaExceeded, UnknownField};
+use crate::codec::Refusal::{self, Forbidden, Invalid, QuotaExceeded, UnknownField};
 use crate::context::{principal_of, time_of};
 
 impl Runner {

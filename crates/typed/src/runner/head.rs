@@ -9,8 +9,8 @@ use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT, RANDOM_FORMAT};
 use super::choices::LoggedChoices;
 use super::limits::LoggedLimit;
 use super::timers::Rounds;
-use crate::Data;
-use crate::secret::Secret;
+use crate::context::secret::Secret;
+use crate::data::Data;
 
 /// The first record of a snapshot. In format 3 the fields from `format` on are empty, and neither
 /// record nor hash has them.
@@ -104,8 +104,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Stored as _;
-    use crate::state::hash::hash_of;
+    use crate::data::hash::hash_of;
+    use crate::state::Stored as _;
 
     #[test]
     fn in_format_3_record_and_hash_have_only_the_first_three_fields() {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use wire::cluster::rules::{DEFAULTS_FORMAT, Limit, LimitState};
 
 use super::Runner;
-use crate::Options;
+use crate::context::options::Options;
 
 const KEY_TIME_WITH_DISK: Duration = Duration::from_secs(24 * 3600);
 

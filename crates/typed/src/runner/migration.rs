@@ -6,10 +6,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use cluster_service::Outbox;
 
 use super::conversion::Conversion;
-use super::rules::Rules;
 use super::snapshot::hash_fields;
-use crate::Stored;
-use crate::versions::Version;
+use crate::service::rules::Rules;
+use crate::service::versions::Version;
+use crate::state::Stored;
 
 /// Makes the next state, without the fields that keep their types and are moved afterwards.
 type Prepare = fn(&dyn Rules, &Version, &Version) -> Result<Box<dyn Rules>, String>;

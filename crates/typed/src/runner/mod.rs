@@ -2,7 +2,7 @@
 
 mod background;
 pub(crate) mod choices;
-pub(crate) mod conversion;
+mod conversion;
 mod copies;
 mod describe;
 mod disk;
@@ -11,7 +11,6 @@ mod head;
 mod limits;
 mod migration;
 mod releases;
-pub(crate) mod rules;
 mod snapshot;
 mod timers;
 mod transaction;
@@ -30,15 +29,17 @@ use runtime::{Nanos, Now, Work};
 use wire::counters::table::service::QUOTA_FILL;
 use wire::numbered::envelope::{KEY_WAIT, is_member};
 
+use crate::codec::Refusal;
 use crate::context::Effects;
-use crate::versions::{Version, versions_of};
-use crate::{Options, Refusal, Service};
+use crate::context::options::Options;
+use crate::service::Service;
+use crate::service::rules::Rules;
+use crate::service::versions::{Version, versions_of};
 use background::Unwritten;
 use copies::Copies;
 use disk::Disk;
 use head::Head;
 use releases::Pause;
-use rules::Rules;
 use transaction::Run;
 
 /// How often the sizes of the tables are published.
@@ -156,7 +157,7 @@ impl<S: Service> ClusteredService for Typed<S> {
         } else if query.message() == KEY_WAIT {
             let wait = self.runner.answers.key_wait(query.principal());
             answer.extend(wait.as_millis().to_string().bytes());
-        } else if query.message() == crate::DESCRIBE_TYPES {
+        } else if query.message() == crate::codec::DESCRIBE_TYPES {
             answer.extend(service.types(self.runner.options.event_codec).bytes());
         } else if let Some(text) = service.explanation(query.message(), head.is_activated()) {
             answer.extend(text.bytes());

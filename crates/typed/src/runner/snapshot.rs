@@ -8,9 +8,9 @@ use runtime::point::is_bug_injected;
 
 use super::Runner;
 use super::head::Head;
-use super::rules::Rules;
-use crate::Stored;
-use crate::state::hash::hash_of;
+use crate::data::hash::hash_of;
+use crate::service::rules::Rules;
+use crate::state::Stored;
 
 pub(super) const HEAD: u8 = b'T';
 pub(super) const FIELD: u8 = b'f';

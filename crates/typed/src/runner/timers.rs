@@ -9,7 +9,7 @@ use wire::counters::table::service::FAILED_TIMERS;
 
 use super::transaction::Handler;
 use super::{Runner, is_privileged};
-use crate::Refusal;
+use crate::codec::Refusal;
 use crate::context::{ticks_per_milli, time_of};
 
 /// A timer event has this many bytes in the log, so each of its timers has a position of its own.

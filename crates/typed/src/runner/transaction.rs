@@ -13,9 +13,9 @@ use cluster_service::{Cluster, ClusterSessionId, Outbox};
 use wire::counters::table::service::FAILED_HANDLERS;
 
 use super::Runner;
-use super::rules::{Rules, SavedRebuilt};
-use crate::Refusal;
+use crate::codec::Refusal;
 use crate::context::{Scope, time_of};
+use crate::service::rules::{Rules, SavedRebuilt};
 use crate::state::Saved;
 
 /// A handler pays for this many bytes of a checkpoint, and for as many as its command has.

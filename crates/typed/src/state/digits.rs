@@ -7,8 +7,11 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 
-use super::derived::{Input, Place, Read, Schema, Types};
-use crate::{Data, DiskKey, KeyWriter};
+use crate::data::Data;
+use crate::data::place::Place;
+use crate::data::reader::{Input, Read};
+use crate::data::schema::{Schema, Types};
+use crate::state::disk::{DiskKey, KeyWriter};
 
 /// An integer of 64 or 128 bits that is a string in JSON, such as `"9007199254740993"`. JavaScript
 /// would round a number above 2^53. A number in a request is accepted too.
@@ -122,9 +125,9 @@ integers! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::hash::hash_of;
-    use crate::state::record::encoded;
-    use crate::{Codec, decode, encode_request};
+    use crate::codec::{Codec, decode, encode_request};
+    use crate::data::hash::hash_of;
+    use crate::data::record::encoded;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     #[serde(tag = "op")]

@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
-use super::Unfit;
 use super::table::{in_row, read_rows};
-use crate::{Data, decode};
+use crate::codec::decode;
+use crate::data::Data;
+use crate::data::loss::Unfit;
 
 /// Collects one line for each row of a field.
 pub struct JsonRows<'a> {

@@ -1,19 +1,10 @@
 //! [`State`], and what it needs of its fields.
 
-pub(crate) mod data;
-pub mod derived;
 pub(crate) mod digits;
 pub(crate) mod disk;
-pub(crate) mod hash;
 pub(crate) mod indexed;
 pub(crate) mod json_rows;
-mod loss;
-pub(crate) mod messages;
-pub(crate) mod pack;
 mod packing;
-mod reader;
-pub(crate) mod record;
-mod schema;
 pub(crate) mod table;
 pub(crate) mod timers;
 
@@ -21,9 +12,13 @@ use std::any::Any;
 
 use cluster_service::managed::TableSize;
 
-use crate::{Context, Data, codec};
+use crate::codec;
+use crate::context::Context;
+use crate::data::loss::Unfit;
+use crate::data::record::{self, Cursor, append};
+use crate::data::schema::{Schema, Types};
+use crate::data::{Data, hash, pack};
 use json_rows::JsonRows;
-use record::{Cursor, append};
 
 /// The state of a service. Derive it for a struct whose fields are [`Table`](crate::Table)s,
 /// [`DiskTable`](crate::DiskTable)s, [`Timers`](crate::Timers) or [`Data`].
@@ -49,7 +44,7 @@ pub trait State: Default + Send + 'static {
 
     /// `None` unless the derive sees that the type implements [`Events`](crate::Events).
     #[doc(hidden)]
-    fn json_schema_of_events(_: &mut derived::Types) -> Option<derived::Schema> {
+    fn json_schema_of_events(_: &mut Types) -> Option<Schema> {
         None
     }
 }
@@ -68,26 +63,6 @@ pub(crate) type Saved = Option<Box<dyn Any + Send>>;
 /// What a plain value saves: its copy, and about how many bytes that has.
 type Copied<T> = (Option<T>, usize);
 type Handler<S> = Box<dyn FnOnce(&mut S, &mut Context<'_, S>)>;
-
-/// Why a record does not fit a type.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Unfit {
-    /// What the caller could name as dropped, to get past this. Empty for whole rows.
-    pub path: Option<String>,
-    /// The row and the cause.
-    pub text: String,
-}
-
-impl Unfit {
-    fn new(text: impl Into<String>) -> Self {
-        Self { path: None, text: text.into() }
-    }
-
-    fn damaged() -> Self {
-        Self::new("the record is damaged")
-    }
-}
 
 /// Something in a snapshot.
 pub trait Stored: Any {

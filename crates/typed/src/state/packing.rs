@@ -29,7 +29,8 @@ pub(super) fn pack_end<K: Ord, V>(rows: &mut BTreeMap<K, V>) {
 mod tests {
     use runtime::random::Rng;
 
-    use crate::{Stored as _, Table};
+    use crate::state::Stored as _;
+    use crate::state::table::Table;
 
     /// The values of a node are adjacent.
     fn jumps(table: &Table<u64, u64>) -> usize {

@@ -12,13 +12,14 @@ use std::ops::Bound;
 
 use cluster_service::managed::TableSize;
 
-use super::hash::{Survey, Variants, hash_of};
 use super::json_rows::{JsonRows, parse_key};
-use super::pack::{self, Head};
-use super::record::{Cursor, append, encoded, is_same};
-use super::{Records, Saved, Stored, Unfit, swap};
-use crate::Data;
+use super::{Records, Saved, Stored, swap};
 use crate::codec::text;
+use crate::data::Data;
+use crate::data::hash::{Survey, Variants, hash_of};
+use crate::data::loss::Unfit;
+use crate::data::pack::{self, Head};
+use crate::data::record::{Cursor, append, encoded, is_same};
 pub use frozen::AnyTable;
 pub use hashed::{HashRows, HashTable};
 use journal::Journal;

@@ -7,9 +7,12 @@ use cluster_service::managed::TableSize;
 
 use super::json_rows::JsonRows;
 use super::table::{KEY_TEXT_LENGTH_MAX, read_rows, rows_of};
-use super::{Handler, Part, Records, Saved, Stored, Unfit, swap};
+use super::{Handler, Part, Records, Saved, Stored, swap};
 use crate::codec::text;
-use crate::{Data, OnTimer, Table};
+use crate::context::OnTimer;
+use crate::data::Data;
+use crate::data::loss::Unfit;
+use crate::state::table::Table;
 
 /// The deadline of a timer that has failed. As a row it is hashed, stored and migrated like the
 /// others. Programs use `i64::MAX` itself for "never".
@@ -225,7 +228,7 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
         is_undone
     }
 
-    fn as_table_mut(&mut self) -> Option<&mut dyn crate::AnyTable> {
+    fn as_table_mut(&mut self) -> Option<&mut dyn crate::state::table::AnyTable> {
         Some(&mut self.deadlines)
     }
 

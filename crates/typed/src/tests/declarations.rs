@@ -49,7 +49,7 @@ impl<'de> Deserialize<'de> for ByHand {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Listed(u8);
 
-impl crate::Data for Listed {}
+impl crate::data::Data for Listed {}
 
 macro_rules! renamed {
     ($name:literal, $rule:meta) => {
@@ -73,7 +73,7 @@ data! {
     #[serde(try_from = "u8", into = "u8")]
     struct Flag { is_set: bool }
 
-    #[serde(bound = "T: crate::Data")]
+    #[serde(bound = "T: crate::data::Data")]
     struct Generic<T, const N: usize> where T: Clone {
         items: Vec<(T, Option<Box<Self>>)>,
         #[data(trusted)]
@@ -133,7 +133,8 @@ fn a_type_with_its_own_encoding_may_leave_out_a_trusted_field() {
     let rows = table(Buffered::With { value: ByHand { name: "yes", cache }, wide: 1 });
 
     checked_records(&rows).unwrap();
-    let restored = converted::<crate::Table<u64, Buffered<ByHand>>>(&rows, &[]).unwrap();
+    let restored =
+        converted::<crate::state::table::Table<u64, Buffered<ByHand>>>(&rows, &[]).unwrap();
 
     let Buffered::With { value, .. } = &restored[&7] else { panic!("another variant") };
     assert_eq!((value.name, value.cache.get()), ("yes", None));

@@ -6,7 +6,10 @@ use std::net::IpAddr;
 use serde::Deserialize;
 
 use super::{converted, data, table};
-use crate::{Data, Stored, Table, Unfit};
+use crate::data::Data;
+use crate::data::loss::Unfit;
+use crate::state::Stored;
+use crate::state::table::Table;
 
 fn convert<New: Data>(old: impl Data, dropped: &[&str]) -> Result<New, Unfit> {
     converted::<Table<u64, New>>(&table(old), dropped).map(|mut it| it.remove(&7).unwrap())
@@ -160,5 +163,5 @@ impl<'de> Deserialize<'de> for Even {
 fn a_deserialize_that_is_written_by_hand_is_not_bypassed() {
     assert_eq!(convert(2_u8, &[]), Ok(Even(2)));
     assert_eq!(convert::<Even>(3_u8, &[]).unwrap_err().text, "row 7: odd");
-    assert!(!crate::Codec::Json.is_readable(&Even(3), b"3"));
+    assert!(!crate::codec::Codec::Json.is_readable(&Even(3), b"3"));
 }

@@ -13,9 +13,10 @@ use runtime::random::Rng;
 
 use super::data;
 use super::shapes::{Dice, Discount};
-use crate::context::{Effects, Scope};
-use crate::derived::Place;
-use crate::{Codec, Context, Data, Events, Options, Reports, decode, encode_request};
+use crate::codec::{Codec, decode, encode_request};
+use crate::context::options::Options;
+use crate::context::{Context, Effects, Events, Reports, Scope};
+use crate::data::Data;
 
 const CODECS: [Codec; 3] = [Codec::Json, Codec::Binary, Codec::Compact];
 
@@ -47,7 +48,7 @@ impl<T: Data> ClusteredService for Probe<T> {
     ) {
         let (mut outbox, mut effects) = (Outbox::default(), Effects::default());
         let options = Options { report_codec: Codec::Json, ..Options::default() };
-        let secret = crate::secret::Secret::default();
+        let secret = crate::context::secret::Secret::default();
         let mut context = Context::<Sender<T>>::new(Scope {
             draws: secret.draws(0),
             cluster: cluster.reborrow(),
@@ -140,7 +141,7 @@ fn a_long_event_keeps_the_texts_of_its_error() {
 #[test]
 fn ordinary_events_need_no_decoding() {
     fn is_plain<T: Data>(event: &T) -> bool {
-        T::is_plain_in_event(event, Place::new(Codec::Json))
+        T::is_plain_in_event(event, Codec::Json.place())
     }
     assert!(is_plain(&Transfer { id: u128::MAX, amount: 0.1, note: None }));
     assert!(is_plain(&Tagged::With { value: vec![Id(1_u8)] }));

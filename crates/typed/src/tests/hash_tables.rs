@@ -3,8 +3,8 @@
 use runtime::random::Rng;
 
 use super::{checked_records, converted};
-use crate::state::Saved;
-use crate::{AnyTable, HashTable, Stored as _, Table};
+use crate::state::table::{AnyTable, HashTable, Table};
+use crate::state::{Saved, Stored as _};
 
 /// Returns what the change has found.
 macro_rules! change {

@@ -8,7 +8,9 @@ use runtime::random::Rng;
 use rust_decimal::Decimal;
 
 use super::{converted, data};
-use crate::{Index, IndexedTable, Stored as _, Table};
+use crate::state::Stored as _;
+use crate::state::indexed::{Index, IndexedTable};
+use crate::state::table::Table;
 
 /// With this tag, the function of the index panics.
 const BAD_TAG: u64 = 40;

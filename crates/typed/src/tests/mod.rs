@@ -11,7 +11,7 @@ mod snapshots;
 mod transactions;
 mod unknown_fields;
 
-use crate::Stored;
+use crate::state::Stored;
 
 /// The records of a snapshot that pauses after each, or the first error of their checks.
 fn checked_records(field: &dyn Stored) -> Result<Vec<Vec<u8>>, String> {
@@ -23,7 +23,10 @@ fn checked_records(field: &dyn Stored) -> Result<Vec<Vec<u8>>, String> {
     Ok(records)
 }
 
-fn converted<New: Stored + Default>(old: &dyn Stored, drop: &[&str]) -> Result<New, crate::Unfit> {
+fn converted<New: Stored + Default>(
+    old: &dyn Stored,
+    drop: &[&str],
+) -> Result<New, crate::data::loss::Unfit> {
     let mut new = New::default();
     for (index, record) in old.records_after(&[]).enumerate() {
         new.convert(&record, index == 0, drop)?;
@@ -31,7 +34,7 @@ fn converted<New: Stored + Default>(old: &dyn Stored, drop: &[&str]) -> Result<N
     Ok(new)
 }
 
-fn table<V: crate::Data>(value: V) -> crate::Table<u64, V> {
+fn table<V: crate::data::Data>(value: V) -> crate::state::table::Table<u64, V> {
     [(7, value)].into_iter().collect()
 }
 

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::data;
-use crate::derived::Types;
-use crate::{Data, Events, State};
+use crate::context::Events;
+use crate::data::Data;
+use crate::data::schema::Types;
+use crate::state::State;
 
 /// The schemas of `T` and of all that it refers to, by name.
 fn schemas<T: Data>() -> Value {

@@ -7,8 +7,11 @@ use runtime::random::Rng;
 
 use super::shapes::{Dice, Discount, Tree};
 use super::{checked_records, converted, data, table};
-use crate::state::hash::hash_of;
-use crate::{Data, Stored, Table, Timers};
+use crate::data::Data;
+use crate::data::hash::hash_of;
+use crate::state::Stored;
+use crate::state::table::Table;
+use crate::state::timers::Timers;
 
 fn dice(seed: u64, has_odd_values: bool) -> Dice {
     Dice { rng: Rng::new(seed, "shapes"), has_odd_values }

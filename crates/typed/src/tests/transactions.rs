@@ -12,10 +12,13 @@ use wire::numbered::reports::Acknowledgement;
 use wire::numbered::{MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader};
 
 use super::data;
-use crate::{
-    Codec, Context, Events, OnTimer, QueryContext, Reports, Service, Table, TestService, Timers,
-    Typed,
-};
+use crate::codec::Codec;
+use crate::context::{Context, Events, OnTimer, QueryContext, Reports};
+use crate::runner::Typed;
+use crate::service::Service;
+use crate::state::table::Table;
+use crate::state::timers::Timers;
+use crate::testing::TestService;
 
 /// The kinds of changes, and three more that end a command.
 const CHANGES: u8 = 20;
@@ -146,7 +149,7 @@ impl Member {
     }
 
     fn execute(&mut self, changes: &[(u8, u16)]) -> String {
-        self.request(&crate::encode_request(Codec::Json, None, &changes).unwrap())
+        self.request(&crate::codec::encode_request(Codec::Json, None, &changes).unwrap())
     }
 
     fn advance(&mut self, millis: i64) {

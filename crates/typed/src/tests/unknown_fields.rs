@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::data;
-use crate::unknown_fields::decode_known;
-use crate::{Codec, Data, Refusal, encode_request};
+use crate::codec::unknown_fields::decode_known;
+use crate::codec::{Codec, Refusal, encode_request};
+use crate::data::Data;
 
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Foreign {
@@ -112,7 +113,7 @@ fn an_unknown_field_is_named_at_any_depth_and_in_each_codec_with_names() {
             for (path, value) in &with_unknown_field(&valid) {
                 let bytes = encode_request(codec, None, value).unwrap();
                 // serde itself refuses a second variant, and `null` in a map of other values.
-                if crate::decode::<Command>(&bytes).is_ok() {
+                if crate::codec::decode::<Command>(&bytes).is_ok() {
                     assert_eq!(refusal::<Command>(&bytes, true).as_deref(), Some(&path[1..]));
                     assert_eq!(refusal::<Command>(&bytes, false), None);
                     count += 1;

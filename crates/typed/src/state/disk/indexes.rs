@@ -8,7 +8,7 @@
 use cluster_service::disk::Bytes;
 
 use super::key::{DiskKey, encode};
-use crate::Index;
+use crate::state::indexed::Index;
 
 /// `()`, an [`Index`] of rows `V` whose key is a [`DiskKey`], or a tuple of up to eight.
 #[diagnostic::on_unimplemented(

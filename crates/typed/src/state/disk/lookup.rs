@@ -8,7 +8,8 @@ use cluster_service::disk::{Bytes, DiskMap};
 use super::decode;
 use super::indexes::split_entry;
 use super::key::{DiskKey, after, encode, encode_range};
-use crate::{Data, Index, Page};
+use crate::data::Data;
+use crate::state::indexed::{Index, Page};
 
 /// Like [`Lookup`](crate::Lookup), for a [`DiskTable`](super::DiskTable). It returns copies.
 pub struct DiskLookup<'a, K, X> {

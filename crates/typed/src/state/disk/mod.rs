@@ -16,10 +16,11 @@ use std::ops::{Range, RangeBounds};
 
 use cluster_service::disk::{Bytes, DiskMap};
 
-use super::derived::Place;
-use super::record::{Cursor, append};
 use super::table::in_row;
-use crate::{Codec, Conflict, Data, Has, Index, Page};
+use crate::codec::Codec;
+use crate::data::Data;
+use crate::data::record::{Cursor, append};
+use crate::state::indexed::{Conflict, Has, Index, Page};
 pub use indexes::{DiskIndex, DiskIndexes};
 use indexes::{Entry, set_entries};
 pub use key::{DiskKey, KeyWriter};
@@ -226,7 +227,7 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> DiskTable<K, V, I> {
         append(&mut self.row, value);
         within("the row", self.row.len(), ROW_LENGTH_MAX)?;
         within("the key", bytes.len(), KEY_LENGTH_MAX)?;
-        let place = Place::new(Codec::Binary);
+        let place = Codec::Binary.place();
         if !(K::is_plain_in_event(key, place) && V::is_plain_in_event(value, place)) {
             let mut cursor = Cursor::new(&self.row);
             cursor

@@ -10,11 +10,12 @@ use cluster_service::managed::TableSize;
 use super::indexes::set_entries;
 use super::key::encode;
 use super::{DiskIndexes, DiskKey, DiskTable, Maps, row_records, try_decode};
-use crate::Data;
+use crate::data::Data;
+use crate::data::loss::Unfit;
+use crate::data::record::Cursor;
 use crate::state::json_rows::{JsonRows, parse_key};
-use crate::state::record::Cursor;
 use crate::state::table::{describe_rows, in_row, last_key, read_rows, rows_of};
-use crate::state::{Part, Records, Saved, Stored, Unfit, swap};
+use crate::state::{Part, Records, Saved, Stored, swap};
 
 /// A sample has this many rows from each end of a table.
 const SAMPLE_ROWS: usize = 32;

@@ -6,9 +6,9 @@ use std::collections::btree_map::{self, BTreeMap};
 use std::ops::Bound;
 
 use super::{Conflict, Index};
-use crate::Data;
+use crate::data::Data;
+use crate::data::record::is_same;
 use crate::state::packing::pack_end;
-use crate::state::record::is_same;
 
 /// The room that a journal keeps after a large command, in entries.
 const KEPT_CAPACITY: usize = 1 << 16;

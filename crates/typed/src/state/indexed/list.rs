@@ -1,7 +1,7 @@
 //! [`Indexes`]: one index or a tuple of them, of which the compiler finds each by its type.
 
 use super::{Conflict, Entries, Index, Upkeep};
-use crate::Data;
+use crate::data::Data;
 
 /// An [`Index`] of rows `V`, or a tuple of up to eight.
 #[diagnostic::on_unimplemented(

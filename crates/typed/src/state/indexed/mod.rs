@@ -13,8 +13,10 @@ use cluster_service::managed::TableSize;
 
 use super::json_rows::JsonRows;
 use super::table::{in_row, read_rows, rows_of};
-use super::{Part, Records, Saved, Stored, Unfit, swap};
-use crate::{Data, Table};
+use super::{Part, Records, Saved, Stored, swap};
+use crate::data::Data;
+use crate::data::loss::Unfit;
+use crate::state::table::Table;
 pub use entries::{Entries, Upkeep};
 pub use list::{Has, Indexes};
 pub use lookup::{Lookup, Page};
@@ -326,7 +328,7 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> Stored for IndexedTable<K
         self.table.checkpoint(saved)
     }
 
-    fn as_table_mut(&mut self) -> Option<&mut dyn crate::AnyTable> {
+    fn as_table_mut(&mut self) -> Option<&mut dyn crate::state::table::AnyTable> {
         Some(&mut self.table)
     }
 

@@ -9,8 +9,10 @@ macro_rules! table_type {
 
             use cluster_service::managed::TableSize;
 
-            use crate::state::{Records, Saved, swap};
-            use crate::{AnyTable, JsonRows, Part, Stored, Unfit};
+            use crate::state::{Records, Saved, swap, Part, Stored};
+            use crate::state::table::AnyTable;
+            use crate::state::json_rows::JsonRows;
+            use crate::data::loss::Unfit;
 
             impl<K: Data + Ord $(+ $bound)*, V: Data> $name<K, V> {
                 /// Sets a row, and returns its earlier value.

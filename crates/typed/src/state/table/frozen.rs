@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::{ARRAY, PAIR, RECORD_LENGTH, Rows, TableOf, check_key, in_row};
-use crate::Data;
+use crate::data::Data;
+use crate::data::record::{Cursor, append};
 use crate::state::Saved;
-use crate::state::record::{Cursor, append};
 
 /// A table in memory without its types. `saved` is the checkpoint of its field. `reader` tells
 /// apart the snapshot and the copies that are written at the same time.

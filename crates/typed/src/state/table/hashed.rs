@@ -14,7 +14,7 @@ use hashbrown::hash_table::Entry;
 use super::facade::table_type;
 use super::journal::Journal;
 use super::{Hashes, Rows, TableOf};
-use crate::Data;
+use crate::data::Data;
 use crate::state::packing::pack_end;
 
 /// A shard that grows moves all its rows at once. With several, no command waits long for that.

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::frozen::Frozen;
 use super::{Hashes, Rows, TableOf};
-use crate::Data;
+use crate::data::Data;
+use crate::data::hash::heap_length;
 use crate::state::Saved;
-use crate::state::hash::heap_length;
 
 /// Rows with this many bytes on the heap are worth a search for repeated keys.
 const COMPACTION_LENGTH_MIN: usize = 16 << 20;

@@ -3,7 +3,7 @@
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::Bound;
 
-use crate::Data;
+use crate::data::Data;
 use crate::state::packing::pack_end;
 
 /// A sorted map. `before` gets the key of a row and its value, if any, before they change.

@@ -7,7 +7,7 @@ use std::ops::Bound;
 use super::facade::table_type;
 use super::journal::Journal;
 use super::{Hashes, TableOf};
-use crate::Data;
+use crate::data::Data;
 
 /// A sorted map for state of any size. To read it, use the methods of [`BTreeMap`]. A change hashes
 /// and copies its row, so many short rows are faster than a few long ones.

@@ -5,7 +5,7 @@ use std::fmt::Error;
 use cluster_service::StateHasher;
 use serde::{Serialize, ser};
 
-use crate::Data;
+use crate::data::Data;
 
 /// Ends a sequence, so that `[[1], []]` differs from `[[], [1]]`.
 const END: u64 = 0x656e_6420_6f66_2069;
@@ -116,7 +116,7 @@ pub(crate) fn heap_length<T: Serialize>(value: &T) -> usize {
     walker.length
 }
 
-/// See [`Stored::outline`](super::Stored::outline).
+/// See [`Stored::outline`](crate::state::Stored::outline).
 #[inline]
 pub(crate) fn outline_of(value: &impl Serialize) -> Option<u64> {
     let mut walker = Walker::<true>::default();

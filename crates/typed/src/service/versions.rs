@@ -6,11 +6,16 @@
 use std::any::Any;
 use std::marker::PhantomData;
 
-use crate::Service;
-use crate::runner::choices::Declared;
-use crate::runner::conversion::{CheckReport, REPORTS, path_in};
-use crate::runner::rules::Rules;
+use crate::data::loss::Unfit;
+use crate::service::Service;
+use crate::service::declared::Declared;
+use crate::service::rules::Rules;
 
+/// The kept reports, in the place of a field's name in a path.
+pub(crate) const REPORTS: &str = "Report";
+
+/// See [`State::check_kept_report`](crate::State::check_kept_report).
+pub(crate) type CheckReport = fn(&[u8], &[&str]) -> Result<(), Unfit>;
 type Function = Box<dyn Fn(Box<dyn Any>) -> Box<dyn Rules> + Send>;
 
 pub(crate) struct Version {
@@ -115,4 +120,10 @@ impl<S: Service> Previous<S> {
             );
         }
     }
+}
+
+/// The part of `path` below `field`, which is empty for the field itself.
+pub(crate) fn path_in<'a>(field: &str, path: &'a str) -> Option<&'a str> {
+    path.strip_prefix(field)
+        .and_then(|it| if it.is_empty() { Some(it) } else { it.strip_prefix('.') })
 }

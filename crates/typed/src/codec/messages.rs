@@ -1,18 +1,16 @@
 //! Reads requests, answers and reports by the structure of their types, where serde cannot: see
-//! [`reader`](super::reader). In JSON, serde also reads no key of a map that has parts.
+//! [`reader`](crate::data::reader). In JSON, serde also reads no key of a map that has parts.
 
 use std::cell::RefCell;
 
-use super::Unfit;
-use super::loss::{Comparison, Note};
-use super::pack;
-use super::reader::{Form, Input};
-use super::record::Cursor;
-use crate::codec::{DEPTH_MAX, decode, without_byte_order_mark};
-use crate::json::packed::to_packed;
-use crate::unknown_fields::parts::find_unknown;
-use crate::unknown_fields::{Watched, is_buffered};
-use crate::{Codec, Data};
+use crate::codec::unknown_fields::parts::find_unknown;
+use crate::codec::unknown_fields::{Watched, is_buffered};
+use crate::codec::{Codec, DEPTH_MAX, decode, without_byte_order_mark};
+use crate::data::json::packed::to_packed;
+use crate::data::loss::{Comparison, Note, Unfit};
+use crate::data::reader::{Form, Input};
+use crate::data::record::Cursor;
+use crate::data::{Data, pack};
 
 /// Like [`decode`], but also reads what serde cannot.
 pub fn decode_data<T: Data>(message: &[u8]) -> Result<T, String> {

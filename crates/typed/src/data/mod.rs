@@ -1,4 +1,15 @@
-//! [`Data`]: the types that are the same on all members.
+//! [`Data`]: the types that are the same on all members, and how their values are hashed, stored
+//! and read.
+
+pub(crate) mod hash;
+pub(crate) mod json;
+pub(crate) mod loss;
+pub(crate) mod pack;
+pub(crate) mod parts;
+pub(crate) mod place;
+pub(crate) mod reader;
+pub(crate) mod record;
+pub(crate) mod schema;
 
 use std::any::TypeId;
 use std::cmp::Reverse;
@@ -9,11 +20,12 @@ use std::{net, num};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::derived::{
-    Fault, Found, Input, Key, Place, Read, Step, Tagging, Variant, Variants, copy_by_encoding,
-};
-use super::hash::{LEVELS_MAX, try_hash_of};
-use super::schema::{self, Schema, Types};
+use self::hash::{LEVELS_MAX, Variants, try_hash_of};
+use self::parts::{Found, Step};
+use self::place::Place;
+use self::reader::{Fault, Input, Key, Read, Tagging, Variant};
+use self::record::copy_by_encoding;
+use self::schema::{self, Schema, Types};
 
 /// A serde type that has nothing in it whose order depends on chance. Derive it.
 #[diagnostic::on_unimplemented(

@@ -7,14 +7,16 @@
 pub(crate) mod parts;
 mod watch;
 
-use crate::codec::{decode_request, shorten};
-use crate::runner::rules::Decoding;
-use crate::state::messages::{read_by_structure, read_without_unknown};
-use crate::{Data, Refusal};
+use crate::codec::messages::{read_by_structure, read_without_unknown};
+use crate::codec::{Refusal, decode_request, shorten};
+use crate::data::Data;
 pub(crate) use watch::{Watched, is_buffered};
 
 /// A path quotes its request, so it keeps only this many characters at each end.
 const PATH_END_LENGTH: usize = 100;
+
+/// Whether floats are exact, and whether unknown fields are refused.
+pub(crate) type Decoding = (bool, bool);
 
 /// Decodes a command or a query. Appends the path of an unknown field to `answer`.
 #[inline]

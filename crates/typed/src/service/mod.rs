@@ -1,11 +1,16 @@
-//! The traits that users implement.
+//! [`Service`]: the trait that users implement, and its versions.
+
+pub(crate) mod declared;
+pub(crate) mod rules;
+pub(crate) mod versions;
 
 use std::cell::Cell;
-use std::time::Duration;
 
-use cluster_service::OutboxLimits;
-
-use crate::{Codec, Context, Data, Previous, QueryContext, State};
+use self::versions::Previous;
+use crate::context::options::Options;
+use crate::context::{Context, QueryContext};
+use crate::data::Data;
+use crate::state::State;
 
 thread_local! {
     /// Set by the default of [`Service::may_receive`]. Rust has no other way to tell it from a
@@ -66,7 +71,7 @@ pub trait Service: State {
         let _ = options;
     }
 
-    /// Whether a client may read the [events](Events).
+    /// Whether a client may read the [events](crate::Events).
     fn may_read_feed(&self, principal: &str) -> bool {
         let _ = principal;
         true
@@ -85,7 +90,7 @@ pub trait Service: State {
         false
     }
 
-    /// Whether a client may take and acknowledge the [reports](Reports) of a recipient. A service
+    /// Whether a client may take and acknowledge the [reports](crate::Reports) of a recipient. A service
     /// with reports has to implement this. It is part of the rules.
     fn may_receive(&self, principal: &str, recipient: i64) -> bool {
         let _ = (principal, recipient);
@@ -103,69 +108,4 @@ pub(crate) fn ask_may_receive(
     IS_DEFAULT.set(false);
     let result = service.may_receive(principal, recipient);
     (!IS_DEFAULT.get()).then_some(result)
-}
-
-/// What a service does when one of its [`Timers<K>`](crate::Timers) is due.
-#[diagnostic::on_unimplemented(message = "`{Self}` has timers, so it needs `impl OnTimer<{K}>`")]
-pub trait OnTimer<K>: Sized {
-    /// The timer is no longer set. Set it again to repeat it.
-    fn on_timer(&mut self, context: &mut Context<'_, Self>, key: K);
-}
-
-/// A service that sends messages which must arrive: see [`Context::report`].
-pub trait Reports {
-    /// What it sends.
-    type Report: Data;
-}
-
-/// A service with a feed: see [`Context::emit`].
-pub trait Events {
-    /// What it emits.
-    type Event: Data;
-}
-
-/// The options of a service: see [`Service::configure`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Options {
-    /// For how long the answer to a command with a key is kept. By default that is 24 hours. It is
-    /// one hour if `key_bytes` is set, or if the cluster began before format 7.
-    pub key_time: Duration,
-    /// Set this to keep these answers in so much memory, and not on disk. One principal gets up to
-    /// three quarters of what the others leave. Then its new keys are refused, and none is
-    /// forgotten early. Before format 7 they are always in memory, in 256 MiB by default.
-    pub key_bytes: usize,
-    /// Limits of the reports that are not acknowledged.
-    pub reports: OutboxLimits,
-    /// The encoding of reports.
-    pub report_codec: Codec,
-    /// The encoding of events; JSON by default.
-    pub event_codec: Codec,
-    /// A command is refused if it lets the tables in memory grow beyond this many bytes, as
-    /// `coracle describe` counts them. By default there is no limit.
-    pub memory_quota: usize,
-    /// The same for the [tables on disk](crate::DiskTable).
-    pub disk_quota: u64,
-    /// Memory for the recent changes of all tables and keys on disk; 64 MiB by default. Up to three
-    /// times as much more waits for a slow disk. It decides no result.
-    pub disk_buffer_bytes: usize,
-    /// Memory for the cache of their files; 192 MiB by default. It decides no result.
-    pub disk_cache_bytes: usize,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        let (reports, report_codec) = Default::default();
-        Self {
-            key_time: Duration::from_secs(3600),
-            key_bytes: 256 << 20,
-            reports,
-            report_codec,
-            event_codec: Codec::Json,
-            memory_quota: usize::MAX,
-            disk_quota: u64::MAX,
-            disk_buffer_bytes: 64 << 20,
-            disk_cache_bytes: 192 << 20,
-        }
-    }
 }

@@ -1,16 +1,19 @@
 //! The bytes of commands, queries, answers and reports (docs/internals/typed.md).
 
+pub(crate) mod messages;
+pub(crate) mod unknown_fields;
+
 use serde::Serialize;
 use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny};
 use wire::numbered::envelope::{Envelope, KEY_REUSED, KEYS_FULL};
 
-use crate::state::derived::Place;
-use crate::state::hash::{Variants, skips_fields, try_hash_of};
-use crate::state::messages::read_by_structure;
-use crate::state::pack::{has_non_finite, is_shallow};
-use crate::state::record::encoded;
-use crate::unknown_fields::Watched;
-use crate::{Data, json};
+use crate::codec::messages::read_by_structure;
+use crate::codec::unknown_fields::Watched;
+use crate::data::hash::{Variants, skips_fields, try_hash_of};
+use crate::data::pack::{has_non_finite, is_shallow};
+use crate::data::place::Place;
+use crate::data::record::encoded;
+use crate::data::{Data, json};
 
 /// First bytes, with none of which JSON begins.
 const BINARY: u8 = 1;
@@ -128,6 +131,12 @@ impl Codec {
         }
     }
 
+    /// The place of a whole event or row in this encoding.
+    #[inline]
+    pub(crate) fn place(self) -> Place {
+        Place::new(self != Self::Compact)
+    }
+
     pub(crate) fn encode(self, value: &impl Serialize, target: &mut Vec<u8>) -> Result<(), String> {
         if self == Self::Json {
             return serde_json::to_writer(target, value).map_err(|error| error.to_string());
@@ -149,7 +158,7 @@ impl Codec {
         target: &mut Vec<u8>,
         is_strict: bool,
     ) -> Result<(), String> {
-        if is_strict && self == Self::Json && !T::is_plain_in_event(value, Place::new(self)) {
+        if is_strict && self == Self::Json && !T::is_plain_in_event(value, self.place()) {
             return self.encode_finite(value, target);
         }
         self.encode(value, target)
@@ -169,7 +178,7 @@ impl Codec {
     /// out, such as by `serialize_with`, does not count.
     pub(crate) fn is_readable<T: Data>(self, value: &T, bytes: &[u8]) -> bool {
         let hashes = |it: &T| (try_hash_of(it), Variants::of(it));
-        T::is_plain_in_event(value, Place::new(self))
+        T::is_plain_in_event(value, self.place())
             || decode(bytes).is_ok_and(|read| hashes(&read) == hashes(value))
     }
 }

@@ -3,8 +3,27 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::Unfit;
 use super::pack::{self, Entry, Head};
+
+/// Why a record does not fit a type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unfit {
+    /// What the caller could name as dropped, to get past this. Empty for whole rows.
+    pub path: Option<String>,
+    /// The row and the cause.
+    pub text: String,
+}
+
+impl Unfit {
+    pub(crate) fn new(text: impl Into<String>) -> Self {
+        Self { path: None, text: text.into() }
+    }
+
+    pub(crate) fn damaged() -> Self {
+        Self::new("the record is damaged")
+    }
+}
 
 /// The decoder reads no deeper either.
 const DEPTH_MAX: usize = 1024;

@@ -3,7 +3,7 @@
 //! serde buffers what is tagged, untagged or flattened. Its buffer has no integers of 128 bits, and
 //! claims to be text, so that addresses, UUIDs and times expect another form than they wrote. It
 //! also takes the first untagged variant that fits at all. `derive(Data)` generates calls of this
-//! module, which gives each field its own bytes. It also reads such [messages](super::messages).
+//! module, which gives each field its own bytes. It also reads such [messages](crate::codec::messages).
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -17,8 +17,8 @@ use serde_json_lenient::{Deserializer as JsonReader, Error as JsonError};
 use super::loss::{Comparison, Note};
 use super::pack::{self, Entry, Head, NULL};
 use super::record::encoded;
-use crate::Data;
-use crate::json::{self, packed};
+use crate::data::Data;
+use crate::data::json::{self, packed};
 
 /// Keeps the stack small. A deeper value is left to serde.
 const DEPTH_MAX: usize = 200;

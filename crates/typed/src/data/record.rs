@@ -6,9 +6,10 @@ use serde::Serialize;
 
 use super::hash::try_hash_of;
 use super::loss::Comparison;
+use super::loss::Unfit;
+use super::pack;
 use super::reader::{Form, Input};
-use super::{Unfit, pack};
-use crate::Data;
+use crate::data::Data;
 
 /// With the names of fields, so that a later version may add and reorder them.
 pub(crate) fn append(record: &mut Vec<u8>, value: &impl Serialize) {
@@ -86,4 +87,9 @@ impl<'a> Cursor<'a> {
              such as the variant of an untagged enum, or `Some` around `None`"
             .into())
     }
+}
+
+/// Copies a value as a snapshot would; `None` if that changes it.
+pub fn copy_by_encoding<T: Data>(value: &T) -> Option<T> {
+    Cursor::new(&encoded(value).ok()?).read_back(value).ok()
 }

@@ -7,56 +7,18 @@ use std::marker::PhantomData;
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-pub use super::hash::Variants;
-use super::hash::try_hash_of;
-pub use super::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant};
-use super::record::{Cursor, encoded};
-pub use super::schema::{FieldLayout, Layout, Schema, Style, Types, VariantLayout};
-pub use crate::Unfit;
-pub use crate::unknown_fields::parts::{Found, Parts, Step};
-use crate::{Codec, Data, Events, Reports};
-
-/// A level is at most two levels of an encoding, of which consumers read 128.
-const PLAIN_LEVELS_MAX: u8 = 32;
-
-/// Where in an event or a row a value is. A value is plain if it certainly comes back from there,
-/// so that it need not be read back.
-#[derive(Clone, Copy)]
-pub struct Place {
-    levels: u8,
-    has_names: bool,
-    /// Inside a tagged enum, where serde reads only simple values.
-    pub(crate) is_buffered: bool,
-    /// Directly inside a `Some`, where null would be read as `None`.
-    pub(crate) is_optional: bool,
-}
-
-impl Place {
-    pub(crate) fn new(codec: Codec) -> Self {
-        let has_names = codec != Codec::Compact;
-        Self { levels: 0, has_names, is_buffered: false, is_optional: false }
-    }
-
-    /// The place of an item or a field; `None` if nothing is plain there.
-    #[inline]
-    #[must_use]
-    pub fn nested(self) -> Option<Self> {
-        let levels = self.levels + 1;
-        (levels <= PLAIN_LEVELS_MAX).then_some(Self { levels, is_optional: false, ..self })
-    }
-
-    /// The same for an internally tagged enum.
-    #[inline]
-    #[must_use]
-    pub fn buffered(self) -> Option<Self> {
-        Self { is_buffered: true, ..self }.nested().filter(|it| it.has_names)
-    }
-
-    #[inline]
-    pub(crate) const fn optional(self) -> Self {
-        Self { is_optional: true, ..self }
-    }
-}
+use crate::codec::messages::check_report;
+use crate::context::{Events, Reports};
+use crate::data::Data;
+pub use crate::data::hash::Variants;
+use crate::data::hash::try_hash_of;
+pub use crate::data::loss::Unfit;
+pub use crate::data::parts::{Found, Parts, Step};
+pub use crate::data::place::Place;
+pub use crate::data::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant};
+pub use crate::data::record::copy_by_encoding;
+use crate::data::record::encoded;
+pub use crate::data::schema::{FieldLayout, Layout, Schema, Style, Types, VariantLayout};
 
 /// What a type can do of which the derive knows nothing. Where a bound does not hold, the function
 /// of [`Fallback`] is called.
@@ -105,17 +67,12 @@ impl<T: Events> Any<T> {
 #[allow(missing_docs)]
 impl<T: Reports> Any<T> {
     pub fn check_report(report: &[u8], dropped: &[&str]) -> Result<(), Unfit> {
-        super::messages::check_report::<T::Report>(report, dropped)
+        check_report::<T::Report>(report, dropped)
     }
 
     pub const fn has_reports() -> bool {
         true
     }
-}
-
-/// Copies a value as a snapshot would; `None` if that changes it.
-pub fn copy_by_encoding<T: Data>(value: &T) -> Option<T> {
-    Cursor::new(&encoded(value).ok()?).read_back(value).ok()
 }
 
 /// See [`Any`].

@@ -1,5 +1,8 @@
 //! What a service knows and can do besides its state. All of it is equal on all members.
 
+pub(crate) mod options;
+pub(crate) mod secret;
+
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 
@@ -9,13 +12,34 @@ use cluster_service::{
 use wire::cluster::feed::EVENT_LENGTH_MAX;
 use wire::cluster::private_events::PrivateEvent;
 
-use crate::secret::Draws;
-use crate::{Codec, Data, Events, Options, Reports};
+use self::options::Options;
+use self::secret::Draws;
+use crate::codec::Codec;
+use crate::data::Data;
 
 /// The circumstances of a command or a timer.
 pub struct Context<'a, S> {
     scope: Scope<'a>,
     service: PhantomData<fn() -> S>,
+}
+
+/// What a service does when one of its [`Timers<K>`](crate::Timers) is due.
+#[diagnostic::on_unimplemented(message = "`{Self}` has timers, so it needs `impl OnTimer<{K}>`")]
+pub trait OnTimer<K>: Sized {
+    /// The timer is no longer set. Set it again to repeat it.
+    fn on_timer(&mut self, context: &mut Context<'_, Self>, key: K);
+}
+
+/// A service that sends messages which must arrive: see [`Context::report`].
+pub trait Reports {
+    /// What it sends.
+    type Report: Data;
+}
+
+/// A service with a feed: see [`Context::emit`].
+pub trait Events {
+    /// What it emits.
+    type Event: Data;
 }
 
 /// A [`Context`] without the type of the service.

@@ -6,25 +6,24 @@ use cluster_service::disk::Visit;
 use cluster_service::{Query, StateHasher};
 use serde_json::json;
 
-use crate::codec::{EXPLAIN_COMMAND, EXPLAIN_QUERY, explain, text};
-use crate::context::Scope;
-use crate::service::ask_may_receive;
-use crate::state::Saved;
-use crate::state::derived::Types;
-use crate::state::messages::decode_data;
-use crate::unknown_fields::decode_known;
-use crate::{Codec, Context, Data as _, Options, QueryContext, Refusal, Service, Stored};
+use crate::codec::messages::decode_data;
+use crate::codec::unknown_fields::{Decoding, decode_known};
+use crate::codec::{Codec, EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal, explain, text};
+use crate::context::options::Options;
+use crate::context::{Context, QueryContext, Scope};
+use crate::data::Data as _;
+use crate::data::schema::Types;
+use crate::service::{Service, ask_may_receive};
+use crate::state::{Saved, Stored};
 
 /// After [`Refusal::UnknownField`], the answer has the path of that field.
 type Outcome = Result<(), Refusal>;
-/// Whether floats are exact, and whether unknown fields are refused.
-pub(crate) type Decoding = (bool, bool);
 
 /// A field with `rebuild` at the checkpoint: a copy, or the outline of a large one.
 #[derive(Default)]
 pub(crate) struct SavedRebuilt {
     copy: Saved,
-    pub(super) outline: Option<u64>,
+    pub(crate) outline: Option<u64>,
 }
 
 pub(crate) trait Rules: Any + Send {

@@ -3,8 +3,8 @@
 
 use serde::de::IgnoredAny;
 
-use crate::state::pack::{self, Head};
-use crate::state::record::append;
+use crate::data::pack::{self, Head};
+use crate::data::record::append;
 
 /// The limit of `serde_json`.
 const DEPTH_MAX: usize = 128;

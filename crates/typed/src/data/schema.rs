@@ -10,7 +10,7 @@ use std::{net, num};
 use serde_json::{Map, Value, json};
 
 use super::reader::Tagging;
-use crate::Data;
+use crate::data::Data;
 
 const REFERENCE: &str = "#/components/schemas/";
 /// The gateway's description has a schema of this name.
