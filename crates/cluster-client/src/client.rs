@@ -59,14 +59,6 @@ impl ClusterClient {
         Self { config, credentials, transport, announced: AnnouncedEndpoints::default(), phase }
     }
 
-    /// Shares what this client learns of the members' endpoints. Call it before the first pass.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn sharing(mut self, announced: &AnnouncedEndpoints) -> Self {
-        self.announced = announced.clone();
-        self
-    }
-
     /// One pass: opens the session or keeps it open. Also runs a pass of the media driver's client,
     /// if that client is [`Transport::Owned`].
     ///
@@ -319,13 +311,6 @@ impl ClusterClient {
         self.open_session().filter(|session| session.is_attachable).map(Session::id)
     }
 
-    /// Whether the leader has said that all services accept batches of numbered messages.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn allows_batches(&self) -> bool {
-        self.open_session().is_some_and(|session| session.allows_batches)
-    }
-
     /// The id of the session; `None` if none is open.
     #[must_use]
     pub fn session_id(&self) -> Option<i64> {
@@ -373,6 +358,22 @@ fn with_term_length_for(channel: &str, length: usize) -> Option<String> {
         return None;
     }
     Some(uri.with(key::TERM_LENGTH, term_length).to_string())
+}
+
+/// Shares what this client learns of the members' endpoints. Call it before the first pass.
+#[must_use]
+pub fn sharing_endpoints(
+    mut client: ClusterClient,
+    announced: &AnnouncedEndpoints,
+) -> ClusterClient {
+    client.announced = announced.clone();
+    client
+}
+
+/// Whether the leader has said that all services accept batches of numbered messages.
+#[must_use]
+pub fn allows_batches(client: &ClusterClient) -> bool {
+    client.open_session().is_some_and(|session| session.allows_batches)
 }
 
 #[cfg(test)]

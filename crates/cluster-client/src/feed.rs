@@ -33,13 +33,6 @@ pub struct FeedEvent<T = Vec<u8>> {
     pub payload: T,
 }
 
-impl FeedEvent {
-    #[doc(hidden)]
-    pub const fn with<T>(&self, payload: T) -> FeedEvent<T> {
-        FeedEvent { number: self.number, place: self.place, time: self.time, payload }
-    }
-}
-
 /// Why a consumer cannot continue from its place.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -114,7 +107,7 @@ impl FeedPlace {
             // A standby that is behind does not know the checksum yet.
             (PageStatus::Events, _) if newest < after => return Ok(events),
             (PageStatus::Events, Start::Number) if before == after => {}
-            (PageStatus::Events, _) if Self::at(mark) == *self => {}
+            (PageStatus::Events, _) if place_at(mark) == *self => {}
             _ => return Err(FeedError::InvalidAnswer),
         }
         while !bytes.is_empty() {
@@ -125,17 +118,11 @@ impl FeedPlace {
             let Some(payload) = payload.ok_or(FeedError::InvalidAnswer)?.map(Vec::from) else {
                 continue;
             };
-            let (number, place) = (mark.number.unsigned_abs(), Self::at(mark));
+            let (number, place) = (mark.number.unsigned_abs(), place_at(mark));
             events.push(FeedEvent { number, place, time: mark.time, payload });
         }
-        *self = Self::at(mark);
+        *self = place_at(mark);
         Ok(events)
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn at(Mark { number, checksum, .. }: Mark) -> Self {
-        Self { start: Start::Place, number, checksum }
     }
 }
 
@@ -167,6 +154,17 @@ impl FromStr for FeedPlace {
         };
         place.ok_or_else(|| FeedError::InvalidPlace(text.chars().take(64).collect()))
     }
+}
+
+/// The place after the event that ends at this mark.
+#[must_use]
+pub const fn place_at(Mark { number, checksum, .. }: Mark) -> FeedPlace {
+    FeedPlace { start: Start::Place, number, checksum }
+}
+
+/// The same event with its decoded payload.
+pub const fn event_with<T>(event: &FeedEvent, payload: T) -> FeedEvent<T> {
+    FeedEvent { number: event.number, place: event.place, time: event.time, payload }
 }
 
 #[cfg(test)]

@@ -33,33 +33,31 @@ mod ingress;
 mod ingress_claim;
 mod kept_session;
 pub mod numbered;
-#[doc(hidden)]
 pub mod operator;
 mod query;
 pub mod reports;
 mod session;
-#[doc(hidden)]
 pub mod session_loop;
 mod table_copy;
 mod transport;
 
-pub use client::ClusterClient;
+pub use client::{ClusterClient, allows_batches, sharing_endpoints};
 pub use config::Config;
+pub use connect::ASK_INTERVAL;
 pub use credentials::{Credentials, FixedCredentials, NoCredentials};
 pub use egress::EgressEvent;
-pub use endpoints::{EndpointsError, MemberEndpoint, parse_endpoints};
+pub use endpoints::{AnnouncedEndpoints, EndpointsError, MemberEndpoint, parse_endpoints};
 pub use error::{OfferError, SessionError};
 pub use exactly_once::{ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyOnceOptions};
-pub use feed::{FeedError, FeedEvent, FeedPlace};
+pub use feed::{FeedError, FeedEvent, FeedPlace, event_with, place_at};
 pub use ingress_claim::IngressClaim;
 pub use kept_session::{KeptSession, SnapshotAnswer};
 pub use numbered::SubmitError;
-pub use query::{QueryAnswer, QueryClient, QueryFailure, QueryOptions};
+pub use query::{
+    QueryAnswer, QueryClient, QueryFailure, QueryOptions, heard_at, queries_sharing_endpoints,
+};
+pub use session::patience::INGRESS_PATIENCE_MAX;
 pub use table_copy::TableCopy;
 pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;
 pub use wire::cluster::identity::LogIdentity;
-#[doc(hidden)]
-pub use {
-    connect::ASK_INTERVAL, endpoints::AnnouncedEndpoints, session::patience::INGRESS_PATIENCE_MAX,
-};

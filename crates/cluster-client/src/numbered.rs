@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked};
 use wire::time::Nanos;
 
+pub use sending::allow_batches;
 pub use too_long::TooLongAnswer;
 
 /// Gives each message of a client a number, and stores it until it is answered.
@@ -167,13 +168,6 @@ impl Numbered {
         }
     }
 
-    /// Drops all messages, and goes on in the same session as a new client.
-    #[doc(hidden)]
-    pub fn rename(&mut self, client: i64) {
-        let (session_id, batch) = (self.session_id, self.batch.take());
-        *self = Self { session_id, batch, ..Self::new(client, self.window, self.resend_after) };
-    }
-
     /// Adds a message to the window, to be sent by [`Numbered::poll_send`]. Returns its number: the
     /// numbers of each process start at 1.
     ///
@@ -293,23 +287,8 @@ impl Numbered {
     /// Handles a message that the service sent.
     pub fn on_message<'a>(&mut self, message: &'a [u8]) -> Answer<'a> {
         match Marked::<AnswerHeader>::decode(message) {
-            Some((marked, payload)) => self.on_marked(marked, payload),
+            Some((marked, payload)) => on_marked(self, marked, payload),
             None => EpochOpened::decode(message).map_or(Answer::Foreign, |it| self.on_epoch(it)),
-        }
-    }
-
-    /// Handles one of the answers that the service has joined.
-    #[doc(hidden)]
-    #[inline]
-    pub fn on_marked<'a>(&mut self, marked: Marked<AnswerHeader>, payload: &'a [u8]) -> Answer<'a> {
-        match &self.stage {
-            _ if marked.header.client != self.client => Answer::Foreign,
-            Stage::Open(opened) if marked.epoch == opened.epoch => {
-                self.on_answer(marked.header, opened.first - 1, payload)
-            }
-            // An answer from an earlier epoch: it belongs to a message that an earlier `Numbered`
-            // with the same client name sent in this session.
-            _ => Answer::Nothing,
         }
     }
 
@@ -400,6 +379,34 @@ impl Numbered {
             self.sent_count = self.sent_count.saturating_sub(1);
         }
         Answer::Executed { number, payload }
+    }
+}
+
+/// Drops all messages, and goes on in the same session as a new client.
+pub fn rename(numbered: &mut Numbered, client: i64) {
+    let (session_id, batch) = (numbered.session_id, numbered.batch.take());
+    *numbered = Numbered {
+        session_id,
+        batch,
+        ..Numbered::new(client, numbered.window, numbered.resend_after)
+    };
+}
+
+/// Handles one of the answers that the service has joined.
+#[inline]
+pub fn on_marked<'a>(
+    numbered: &mut Numbered,
+    marked: Marked<AnswerHeader>,
+    payload: &'a [u8],
+) -> Answer<'a> {
+    match &numbered.stage {
+        _ if marked.header.client != numbered.client => Answer::Foreign,
+        Stage::Open(opened) if marked.epoch == opened.epoch => {
+            numbered.on_answer(marked.header, opened.first - 1, payload)
+        }
+        // An answer from an earlier epoch: it belongs to a message that an earlier `Numbered`
+        // with the same client name sent in this session.
+        _ => Answer::Nothing,
     }
 }
 

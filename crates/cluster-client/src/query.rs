@@ -196,21 +196,6 @@ impl QueryClient {
         Ok(Self { options, transport, credentials, ingress, responses, assembler, router })
     }
 
-    /// Shares what this client learns of the members' endpoints. Call it before the first pass.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn sharing(mut self, announced: &AnnouncedEndpoints) -> Self {
-        self.router.announced = announced.clone();
-        self
-    }
-
-    /// When a member last sent something, or else when the client began to connect.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn heard_at(&self) -> Nanos {
-        self.router.heard_at
-    }
-
     /// Queues a query, and returns the id with which [`QueryClient::poll`] reports its result. If
     /// any client has received the answer to a message before this call, the query sees the effects
     /// of that message.
@@ -511,4 +496,20 @@ impl Router {
 
 fn describe(members: &[Member]) -> String {
     members.iter().map(Member::describe).collect::<Vec<_>>().join("; ")
+}
+
+/// Shares what this client learns of the members' endpoints. Call it before the first pass.
+#[must_use]
+pub fn queries_sharing_endpoints(
+    mut client: QueryClient,
+    announced: &AnnouncedEndpoints,
+) -> QueryClient {
+    client.router.announced = announced.clone();
+    client
+}
+
+/// When a member last sent something, or else when the client began to connect.
+#[must_use]
+pub const fn heard_at(client: &QueryClient) -> Nanos {
+    client.router.heard_at
 }

@@ -14,10 +14,8 @@
 mod archive;
 mod config;
 mod container;
-#[doc(hidden)]
 pub mod disk;
 mod feed;
-#[doc(hidden)]
 pub mod fingerprints;
 mod hash;
 mod host;
@@ -29,14 +27,12 @@ mod state;
 mod tables;
 mod tools;
 
-#[doc(hidden)]
-pub use interface::managed;
-pub use interface::{cluster, requests, service};
+pub use interface::cluster::library;
+pub use interface::{cluster, managed, query, requests, service};
 pub use state::{deduplication, outbox};
 pub use tools::{replay, testing, trace};
 
 pub use cluster::{Cluster, EventTooLong, SendError};
-#[doc(hidden)]
 pub use cluster_client::FeedPlace;
 pub use config::Config;
 pub use container::Container;
@@ -46,7 +42,6 @@ pub use deduplication::{Admission, Deduplication, DeduplicationLimits};
 pub use hash::StateHasher;
 pub use interface::message_claim::MessageClaim;
 pub use interface::query::{Query, QueryError};
-#[doc(hidden)]
 pub use interface::timeline::Timeline;
 pub use interface::trace::Payload;
 pub use outbox::{Outbox, OutboxError, OutboxLimits};

@@ -2,7 +2,7 @@
 //! the callers. It does no I/O, and outlives sessions.
 
 use cluster_client::ClusterClient;
-use cluster_client::numbered::{Answer, Numbered, TooLongAnswer};
+use cluster_client::numbered::{Answer, Numbered, TooLongAnswer, on_marked, rename};
 use cluster_client::reports::ReportReceiver;
 use cluster_client::session_loop::Messages;
 use runtime::{Nanos, Work};
@@ -130,7 +130,7 @@ impl Exchange {
         if let Some((numbering, joined)) = self.numbering.as_mut().zip(answers::decode(message)) {
             for (marked, payload) in joined {
                 if let Answer::Executed { number, payload } =
-                    numbering.numbered.on_marked(marked, payload)
+                    on_marked(&mut numbering.numbered, marked, payload)
                 {
                     self.events.push(numbering.answer_event(number, payload));
                 }
@@ -283,7 +283,7 @@ impl Numbering {
         self.number_offset = self.submitted;
         // A random name plus 1 is as unlikely to be in use as another random name.
         self.client = self.client.wrapping_add(1);
-        self.numbered.rename(self.client);
+        rename(&mut self.numbered, self.client);
     }
 
     /// Whether `message` is a late refusal of a message that was sent under the previous name.

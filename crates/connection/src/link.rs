@@ -42,7 +42,10 @@ impl Link {
         let sessions = (!target.options.is_read_only).then(|| {
             let (config, handle) = (target.config(&local_endpoint), client.handle());
             let cluster = ClusterClient::connect(config, target.credentials(), handle, now);
-            SessionLoop::new(cluster.sharing(&target.announced), RETRY_INTERVAL)
+            SessionLoop::new(
+                cluster_client::sharing_endpoints(cluster, &target.announced),
+                RETRY_INTERVAL,
+            )
         });
         let next_address_check = now.mono + ADDRESS_CHECK_INTERVAL;
         Self {
@@ -130,6 +133,6 @@ impl Target {
         options.timeout = Nanos::MAX;
         let (config, credentials) = (self.config(local_endpoint), self.credentials());
         let queries = QueryClient::connect(&config, options, credentials, client.handle(), now)?;
-        Ok(queries.sharing(&self.announced))
+        Ok(cluster_client::queries_sharing_endpoints(queries, &self.announced))
     }
 }

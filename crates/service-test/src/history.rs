@@ -42,7 +42,8 @@ pub(crate) struct AnsweredQuery {
 
 impl AnsweredQuery {
     pub(crate) fn query(&self) -> Query<'_> {
-        Query::new(&self.message).with_principal(&self.principal).at(self.moment.0, self.moment.1)
+        let query = Query::new(&self.message).with_principal(&self.principal);
+        cluster_service::query::at(query, self.moment.0, self.moment.1)
     }
 }
 
@@ -61,7 +62,7 @@ impl Entry {
             sessions,
             channels,
             longest_message,
-            timeline: cluster.timeline(),
+            timeline: cluster_service::library::timeline(cluster),
             queries: Vec::new(),
         }
     }

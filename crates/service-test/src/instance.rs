@@ -185,7 +185,7 @@ const fn method_of(event: &LogEvent) -> &'static str {
         LogEvent::SessionOpen(_) => "on_session_open",
         LogEvent::Message(..) => "on_session_message",
         LogEvent::SessionClose(..) => "on_session_close",
-        LogEvent::Timer(_) => "on_timer",
+        LogEvent::Timer(_) | LogEvent::Signal(_) => "on_timer",
         LogEvent::NewTerm(_) => "on_new_leadership_term",
         _ => "an event",
     }

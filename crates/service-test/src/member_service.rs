@@ -121,7 +121,7 @@ impl ClusteredService for MemberService {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        self.on_event(cluster, LogEvent::Timer(timer));
+        self.on_event(cluster, LogEvent::of_timer(timer));
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {

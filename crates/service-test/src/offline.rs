@@ -64,8 +64,8 @@ impl OfflineInstance {
         let error = self.conditions.send_error;
         let mut egress = DiscardingEgress { entry, error, claimed: Vec::new() };
         let cluster =
-            Cluster::new(context, &mut requests, &mut egress, &mut self.gauges, &mut failure)
-                .with_timeline(entry.timeline.as_ref());
+            Cluster::new(context, &mut requests, &mut egress, &mut self.gauges, &mut failure);
+        let cluster = cluster_service::library::with_timeline(cluster, entry.timeline.as_ref());
         call(&mut self.instance, &mut cluster.with_aeron(self.aeron.as_ref()))
     }
 

@@ -126,7 +126,9 @@ impl<S: Service> Simulation<Typed<S>> {
     {
         self.setup.consumer = Some(Consumer {
             recipient,
-            is_behind: Arc::new(move |it| downcast::<Typed<S>>(it).outbox().kept(recipient) > 0),
+            is_behind: Arc::new(move |it| {
+                typed::outbox_of(downcast::<Typed<S>>(it)).kept(recipient) > 0
+            }),
             check: Arc::new(move |service, reports| {
                 if let Some(state) = downcast::<Typed<S>>(service).state() {
                     check(state, reports.iter().map(|it| decoded(it)).collect());
@@ -173,7 +175,7 @@ impl<S: Service> Simulation<Typed<S>> {
     /// Begins each run with the program of `Old`. Between the faults, the members get the new one
     /// in turn, one of them goes back for a while, and an operator tries to switch after each step.
     pub fn upgrade_from<Old: Service>(mut self) -> Self {
-        self.setup.upgrade = Some((Arc::new(|| Box::new(Typed::<S>::running::<Old>())), S::RULES));
+        self.setup.upgrade = Some((Arc::new(|| Box::new(typed::running::<S, Old>())), S::RULES));
         self
     }
 }

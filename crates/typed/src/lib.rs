@@ -8,7 +8,6 @@
 mod codec;
 mod context;
 mod data;
-#[doc(hidden)]
 pub mod derived;
 mod runner;
 mod service;
@@ -23,30 +22,29 @@ extern crate self as coracle;
 #[cfg(test)]
 use crate as typed;
 
-pub use codec::{Codec, Refusal};
+pub use codec::messages::decode_data;
+pub use codec::{
+    Codec, DESCRIBE_TYPES, EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal, decode, encode_request,
+};
 pub use context::options::Options;
-pub use context::{Context, Events, OnTimer, QueryContext, Reports};
+pub use context::{Context, Events, OnTimer, QueryContext, Reports, try_random_bytes};
 pub use data::Data;
-pub use runner::Typed;
+pub use runner::{Typed, outbox_of, running};
 pub use service::Service;
 pub use service::versions::Previous;
-pub use state::State;
 pub use state::digits::Digits;
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
 pub use state::table::{HashRows, HashTable, Table};
 pub use state::timers::Timers;
-pub use testing::TestService;
-#[doc(hidden)]
-pub use testing::events_for;
-#[doc(hidden)]
+pub use state::{Field, Part, State};
+pub use testing::{TestService, events_for};
+// The bounds and signatures of the items above name these.
 pub use {
-    codec::messages::decode_data,
-    codec::{DESCRIBE_TYPES, EXPLAIN_COMMAND, EXPLAIN_QUERY, decode, encode_request},
-    data::loss::Unfit,
+    state::Stored,
     state::disk::{AnyDiskTable, DiskIndex, Scrutiny},
     state::indexed::{Entries, Has, Upkeep},
     state::json_rows::JsonRows,
     state::table::AnyTable,
-    state::{Field, Part, Stored, timers::AnyTimers},
+    state::timers::AnyTimers,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_service::managed::ReleaseState;
 use cluster_service::testing::TestCluster;
-use cluster_service::{ClusteredService as _, FeedPlace, Query};
+use cluster_service::{ClusteredService as _, FeedPlace, Query, query};
 use wire::cluster::private_events::{PrivateEvent, Reader};
 use wire::cluster::rules::{FORMAT, Limit, SECRET_PARTS, Signal};
 use wire::numbered::envelope::is_gateway;
@@ -15,8 +15,8 @@ use crate::codec::messages::decode_data;
 use crate::codec::{Codec, Refusal, encode_request};
 use crate::context::{Events, Reports};
 use crate::data::Data;
-use crate::runner::Typed;
 use crate::runner::choices::is_user;
+use crate::runner::{Typed, outbox_of};
 use crate::service::Service;
 use crate::service::declared::Declared;
 
@@ -73,7 +73,8 @@ impl<S: Service> TestService<S> {
         let (TestCluster { service, time, events, principal, .. }, bytes) =
             (&self.cluster, encoded(query));
         let place = FeedPlace::after(self.taken_count + events.len() as u64);
-        let query = Query::new(&bytes).with_principal(principal.as_bytes()).at(*time, place);
+        let query =
+            query::at(Query::new(&bytes).with_principal(principal.as_bytes()), *time, place);
         let mut answer = Vec::new();
         let _always = service.query(&query, &mut answer);
         decoded(&answer)
@@ -96,7 +97,7 @@ impl<S: Service> TestService<S> {
         S: Reports,
     {
         let (mut reports, mut received) = (Vec::new(), 0);
-        while self.cluster.service.outbox().kept(recipient) > 0 {
+        while outbox_of(&self.cluster.service).kept(recipient) > 0 {
             let processed = received;
             let request = Acknowledgement { recipient, received, processed, wants_resend: true };
             self.cluster.sent.clear();
@@ -218,7 +219,6 @@ fn encoded(value: &impl Data) -> Vec<u8> {
 }
 
 /// What a consumer with this principal gets of these events.
-#[doc(hidden)]
 pub fn events_for<'a, S: Service + Events>(
     state: &S,
     principal: &str,

@@ -5,8 +5,8 @@
 
 use runtime::{Nanos, Work};
 
-use super::{Numbered, Stage};
-use crate::ClusterClient;
+use super::{Numbered, Stage, allow_batches};
+use crate::client::{ClusterClient, allows_batches};
 use crate::session_loop::Messages;
 
 /// While repetitions bring no answer, the time between them doubles this many times.
@@ -23,14 +23,14 @@ impl Messages for Numbered {
     fn on_new_leader(&mut self, cluster: &ClusterClient, _: bool) {
         Self::on_new_leader(self);
         self.attach_to(cluster.attachable_session_id());
-        self.allow_batches(cluster.allows_batches());
+        allow_batches(self, allows_batches(cluster));
         self.resends = Resends::default();
     }
 
     fn send_due(&mut self, now: Nanos, offer: impl FnMut(&[u8]) -> bool) -> Work {
         if self.resends.window_start != self.window_start {
             self.resends = Resends { window_start: self.window_start, doublings: 0 };
-            self.postpone_resends(now + self.resend_after);
+            self.resends_from = now + self.resend_after;
         }
         let is_overdue =
             self.next_deadline() <= now && !matches!(self.stage, Stage::Opening { .. });
@@ -44,7 +44,7 @@ impl Messages for Numbered {
         if is_overdue && self.next_deadline() > now {
             self.resends.doublings = DOUBLINGS_MAX.min(self.resends.doublings + 1);
             let interval = self.resend_after.0.saturating_mul(1 << self.resends.doublings);
-            self.postpone_resends(now + Nanos(interval));
+            self.resends_from = now + Nanos(interval);
         }
         Work::done(sent).due(self.next_deadline())
     }

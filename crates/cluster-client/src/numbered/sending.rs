@@ -8,19 +8,6 @@ use wire::time::Nanos;
 use super::{Numbered, Stage, WindowEntry};
 
 impl Numbered {
-    /// Sets whether [`Numbered::poll_send`] may send several messages as one. Pass
-    /// [`ClusterClient::allows_batches`](crate::ClusterClient::allows_batches).
-    #[doc(hidden)]
-    pub fn allow_batches(&mut self, allows_batches: bool) {
-        self.batch = allows_batches.then(Vec::new);
-    }
-
-    /// No message counts as overdue before `earliest`.
-    #[doc(hidden)]
-    pub const fn postpone_resends(&mut self, earliest: Nanos) {
-        self.resends_from = earliest;
-    }
-
     /// Calls `send` with each message that is due, in order, until `send` returns false. Returns
     /// how many messages were sent.
     ///
@@ -130,4 +117,10 @@ impl WindowEntry {
         self.message[..MARKED_HEADER_LENGTH].copy_from_slice(&Marked { epoch, header }.encode());
         &self.message
     }
+}
+
+/// Sets whether [`Numbered::poll_send`] may send several messages as one. Pass
+/// [`allows_batches`](crate::allows_batches).
+pub fn allow_batches(numbered: &mut Numbered, allows_batches: bool) {
+    numbered.batch = allows_batches.then(Vec::new);
 }

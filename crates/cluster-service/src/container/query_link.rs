@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use client::{Action, ExclusivePublication, FragmentAssembler, Handle, OfferError, Subscription};
-use cluster_client::FeedPlace;
+use cluster_client::place_at;
 use runtime::background::Workers;
 use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits};
@@ -365,7 +365,7 @@ fn execute(
         position: host.event.position,
         time: host.event.time,
         arrival_ms: Event { time: host.event.time.max(details.time), ..host.event }.millis(),
-        feed_place: FeedPlace::at(host.tail.open.last),
+        feed_place: place_at(host.tail.open.last),
         is_operator: details.is_operator,
     };
     answer.clear();

@@ -43,6 +43,7 @@ use crate::hash::next_hash_time;
 use crate::host::failures::Failures;
 use crate::host::read_ahead::ReadAhead;
 use crate::host::session::{Session, Sessions};
+use crate::interface::cluster::library::with_timeline;
 use crate::interface::cluster::{Cluster, Event, Gauges};
 use crate::interface::managed::{self, HandlerMark, Managed};
 use crate::interface::requests::Requests;
@@ -193,10 +194,10 @@ impl Host {
         }
         self.sessions.set_event(self.event.leadership_term_id, self.event.time);
         let Self { service, requests, sessions, gauges, failure, event, aeron, tail, .. } = self;
-        let mut cluster = Cluster::new(event, requests, sessions, gauges, failure)
+        let cluster = Cluster::new(event, requests, sessions, gauges, failure)
             .with_aeron(aeron.as_ref())
-            .with_tail(Some(tail))
-            .with_timeline(Some(&self.timeline));
+            .with_tail(Some(tail));
+        let mut cluster = with_timeline(cluster, Some(&self.timeline));
         catch_unwind(AssertUnwindSafe(|| call(&mut **service, &mut cluster)))
     }
 
@@ -406,16 +407,9 @@ impl Host {
             }
             Log::TimerEvent(event) => {
                 self.event.time = event.timestamp;
-                let (timer, event_count) = (TimerId(event.correlation_id), self.tail.newest());
-                self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
-                    service.on_timer(cluster, timer)
-                });
-                self.note_failed_handlers(event_count);
-                self.after_command(position);
-                match Signal::of(timer.0) {
-                    None | Some(Signal::Alarm | Signal::MoreTimers(_)) => {}
-                    Some(Signal::Skipped(at)) if self.has_failed() => self.on_missed_skip(at),
-                    Some(_) => self.report_rules(),
+                match Signal::of(event.correlation_id) {
+                    Some(signal) => self.on_signal(signal),
+                    None => self.on_timer(TimerId(event.correlation_id)),
                 }
             }
             Log::SessionOpenEvent(event) => self.on_session_open(&event, handle)?,
@@ -493,6 +487,25 @@ impl Host {
         self.note_failed_handlers(event_count);
         if self.has_receipts_work {
             self.after_command(self.event.position);
+        }
+    }
+
+    fn on_timer(&mut self, timer: TimerId) {
+        let (position, event_count) = (self.event.position, self.tail.newest());
+        self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
+            service.on_timer(cluster, timer);
+        });
+        self.note_failed_handlers(event_count);
+        self.after_command(position);
+    }
+
+    /// The service gets the entry in its encoding: a service on bytes may have a timer with the
+    /// same id, and a wrapper around a typed service passes on only what the trait has.
+    fn on_signal(&mut self, signal: Signal) {
+        self.on_timer(TimerId(signal.id()));
+        match signal {
+            Signal::Skipped(at) if self.has_failed() => self.on_missed_skip(at),
+            _ => self.report_rules(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 mod broadcast;
 mod emit;
-mod library_counter;
+pub mod library;
 mod recording;
 mod too_long;
 
@@ -103,8 +103,7 @@ pub trait Egress {
         None
     }
 
-    /// See [`Cluster::on_failed_handler`].
-    #[doc(hidden)]
+    /// See [`library::on_failed_handler`].
     fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
         let _ = (position, cause);
     }
@@ -160,39 +159,6 @@ impl<'a> Cluster<'a> {
         failure: &'a mut Option<String>,
     ) -> Self {
         Self { event, requests, egress, gauges, failure, aeron: None, tail: None, timeline: None }
-    }
-
-    /// The same handle with a shorter lifetime.
-    #[doc(hidden)]
-    #[inline]
-    pub fn reborrow(&mut self) -> Cluster<'_> {
-        let Self { event, requests, egress, gauges, failure, aeron, tail, timeline } = self;
-        Cluster::new(event, requests, *egress, gauges, failure)
-            .with_aeron(*aeron)
-            .with_tail(tail.as_deref_mut())
-            .with_timeline(*timeline)
-    }
-
-    /// A typed service has undone the handler at `position`. What it sends from now on waits until
-    /// a quorum agrees. There is no `cause` if the log has told of the failure in advance.
-    #[doc(hidden)]
-    pub fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
-        self.egress.on_failed_handler(position, cause);
-    }
-
-    /// What a tool needs in order to repeat this event with [`Cluster::with_timeline`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn timeline(&self) -> Option<Timeline> {
-        self.timeline.map(|it| it.at(self.event.millis()))
-    }
-
-    /// Sets the timeline by which idempotency keys age.
-    #[doc(hidden)]
-    #[inline]
-    #[must_use]
-    pub fn with_timeline(self, timeline: Option<&'a Timeline>) -> Self {
-        Self { timeline, ..self }
     }
 
     /// The time by which idempotency keys age, in milliseconds.

@@ -2,10 +2,9 @@
 
 pub mod cluster;
 mod handler_mark;
-#[doc(hidden)]
 pub mod managed;
 pub(crate) mod message_claim;
-pub(crate) mod query;
+pub mod query;
 pub mod requests;
 pub mod service;
 pub(crate) mod tail;

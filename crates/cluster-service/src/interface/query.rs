@@ -30,13 +30,6 @@ impl<'a> Query<'a> {
         }
     }
 
-    /// The same query at this time and place, for a test.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn at(self, arrival_ms: i64, feed_place: FeedPlace) -> Self {
-        Self { arrival_ms, feed_place, ..self }
-    }
-
     /// The same query from a client with this principal.
     #[must_use]
     pub const fn with_principal(self, principal: &'a [u8]) -> Self {
@@ -79,13 +72,6 @@ impl<'a> Query<'a> {
     pub const fn feed_place(&self) -> FeedPlace {
         self.feed_place
     }
-
-    /// Whether the client's key has the role `operator`.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn is_of_operator(&self) -> bool {
-        self.is_operator
-    }
 }
 
 /// Why a service does not answer a query.
@@ -107,17 +93,28 @@ impl QueryError {
     pub(crate) fn describe_too_long(length: usize, max: usize) -> String {
         format!("answer of {length} bytes exceeds the limit of {max}")
     }
+}
 
-    /// Whether the reason of a refusal is a failure of the service, and no fault of the query.
-    /// Only the text tells that, because earlier clients know no further status.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_failure(reason: &str) -> bool {
-        let mut numbers = reason.split(' ').filter_map(|word| word.parse().ok());
-        let lengths = numbers.next().zip(numbers.next());
-        [Self::PANICKED, wire::cluster::query::load::FATAL].contains(&reason)
-            || lengths.is_some_and(|(length, max)| reason == Self::describe_too_long(length, max))
-    }
+/// The same query at this time and place, for a test.
+#[must_use]
+pub const fn at(query: Query<'_>, arrival_ms: i64, feed_place: FeedPlace) -> Query<'_> {
+    Query { arrival_ms, feed_place, ..query }
+}
+
+/// Whether the client's key has the role `operator`.
+#[must_use]
+pub const fn is_of_operator(query: &Query<'_>) -> bool {
+    query.is_operator
+}
+
+/// Whether the reason of a refusal is a failure of the service, and no fault of the query.
+/// Only the text tells that, because earlier clients know no further status.
+#[must_use]
+pub fn is_failure(reason: &str) -> bool {
+    let mut numbers = reason.split(' ').filter_map(|word| word.parse().ok());
+    let lengths = numbers.next().zip(numbers.next());
+    [QueryError::PANICKED, wire::cluster::query::load::FATAL].contains(&reason)
+        || lengths.is_some_and(|(length, max)| reason == QueryError::describe_too_long(length, max))
 }
 
 #[cfg(test)]
@@ -126,8 +123,8 @@ mod tests {
 
     #[test]
     fn a_panic_and_too_long_an_answer_are_failures_of_the_service() {
-        assert!(QueryError::is_failure(QueryError::PANICKED));
-        assert!(QueryError::is_failure(&QueryError::describe_too_long(9, 8)));
-        assert!(!QueryError::is_failure("order 9 exceeds the limit of 8"));
+        assert!(is_failure(QueryError::PANICKED));
+        assert!(is_failure(&QueryError::describe_too_long(9, 8)));
+        assert!(!is_failure("order 9 exceeds the limit of 8"));
     }
 }

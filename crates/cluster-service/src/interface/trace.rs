@@ -1,5 +1,7 @@
 //! What a service describes and what it does, as values for tools.
 
+use wire::cluster::rules::Signal;
+
 use super::service::{ClusterSessionId, TimerId};
 
 /// Bytes in a format of the service: see [`describe`](crate::ClusteredService::describe).
@@ -28,6 +30,8 @@ pub enum Output {
     Send(ClusterSessionId, Vec<u8>),
     ScheduleTimer(TimerId, i64),
     CancelTimer(TimerId),
+    /// A typed service asks for this entry of the log.
+    Propose(Signal),
     CloseSession(ClusterSessionId),
     Offer(Vec<u8>),
     Fail(String),

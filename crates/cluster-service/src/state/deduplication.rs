@@ -40,9 +40,9 @@ use std::collections::BTreeMap;
 use wire::numbered::attachment::Attachment;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
-#[doc(hidden)]
 pub use self::disk_keys::DiskKeys;
 use self::forgetting::{OpenSessions, evict_if_full};
+pub use self::keys::{disk_keys, forget_key, key_wait};
 use self::window::{EarlierEpoch, Shared, Window};
 use crate::interface::cluster::Cluster;
 

@@ -11,7 +11,7 @@ mod queue;
 mod records;
 #[cfg(test)]
 mod tests;
-mod transaction;
+pub mod transaction;
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,7 @@ use self::queue::Queue;
 use self::transaction::{Transaction, Undo};
 use crate::hash::StateHasher;
 use crate::interface::cluster::Cluster;
+use crate::interface::cluster::library::set_counter;
 use crate::interface::service::ClusterSessionId;
 
 /// Limits of an [`Outbox`]. They must be equal on all members. Each report counts with its length
@@ -231,7 +232,7 @@ impl Outbox {
     fn show_fill(&mut self, cluster: &mut Cluster<'_>, has_changed: bool) {
         if std::mem::take(&mut self.is_fill_outdated) || has_changed {
             let fills = self.queues.values().map(|it| it.fill_percent(self.limits.kept_bytes));
-            cluster.set_counter(OUTBOX_FILL, fills.max().unwrap_or(0));
+            set_counter(cluster, OUTBOX_FILL, fills.max().unwrap_or(0));
         }
     }
 

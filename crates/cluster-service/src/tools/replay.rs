@@ -94,7 +94,6 @@ impl Replayer {
     }
 
     /// Lets a typed service read the files of its snapshot, and write further ones.
-    #[doc(hidden)]
     pub fn use_disk(&mut self, files: &dyn Files, folders: Folders) {
         self.host.open_store(files, folders, false);
     }
@@ -119,7 +118,6 @@ impl Replayer {
     }
 
     /// `None` unless the service is typed.
-    #[doc(hidden)]
     pub fn managed(&mut self) -> Option<&mut dyn Managed> {
         self.host.managed()
     }
@@ -284,7 +282,7 @@ impl ClusteredService for RecordedService {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        self.on_event(cluster, LogEvent::Timer(timer));
+        self.on_event(cluster, LogEvent::of_timer(timer));
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {

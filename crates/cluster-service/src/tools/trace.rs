@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use wire::cluster::CloseReason;
-use wire::cluster::rules::{Limit, Signal};
+use wire::cluster::rules::{Alarm, Limit, Signal};
 use wire::numbered::batch::Batch;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
@@ -24,6 +24,8 @@ pub enum LogEvent {
     Message(Option<ClusterSessionId>, Vec<u8>),
     SessionClose(ClusterSessionId, CloseReason),
     Timer(TimerId),
+    /// An entry about the versions, skips, limits or secret of a typed service.
+    Signal(Signal),
     NewTerm(LeadershipTerm),
 }
 
@@ -43,6 +45,12 @@ impl Payload<'_> {
 }
 
 impl LogEvent {
+    /// What a call of `on_timer` with this id stands for.
+    #[must_use]
+    pub fn of_timer(timer: TimerId) -> Self {
+        Signal::of(timer.0).map_or(Self::Timer(timer), Self::Signal)
+    }
+
     /// Calls the method of the service that handles this event.
     pub fn deliver(&self, service: &mut dyn ClusteredService, cluster: &mut Cluster<'_>) {
         match self {
@@ -50,6 +58,7 @@ impl LogEvent {
             Self::Message(session, bytes) => service.on_session_message(cluster, *session, bytes),
             Self::SessionClose(id, reason) => service.on_session_close(cluster, *id, *reason),
             Self::Timer(timer) => service.on_timer(cluster, *timer),
+            Self::Signal(signal) => service.on_timer(cluster, TimerId(signal.id())),
             Self::NewTerm(term) => service.on_new_leadership_term(cluster, term),
         }
     }
@@ -66,34 +75,9 @@ impl LogEvent {
                 format!("a service sends {}", Payload::ServiceMessage(bytes).text(service))
             }
             Self::SessionClose(id, reason) => format!("session {} closes ({reason:?})", id.0),
-            Self::Timer(timer) => match Signal::of(timer.0) {
-                Some(Signal::Alarm) => "timers are due".to_string(),
-                Some(Signal::Begin(rules)) => {
-                    format!("the leader proposes rules {rules} as the first")
-                }
-                Some(Signal::Switch(rules)) => format!("an operator switches to rules {rules}"),
-                Some(Signal::BeginWith(rules, choices)) => {
-                    format!("the leader proposes rules {rules} as the first, with {choices:?}")
-                }
-                Some(Signal::SwitchWith(rules, choices)) => {
-                    format!("an operator switches to rules {rules}, with {choices:?}")
-                }
-                Some(Signal::Skipped(position)) => format!("the leader has skipped {position}"),
-                Some(Signal::Rehearse(rules)) => {
-                    format!("the switch to rules {rules} is rehearsed")
-                }
-                Some(Signal::Constant(limit, value)) => {
-                    format!("the leader's program has {} = {value}", limit.name())
-                }
-                Some(Signal::SetLimit(limit, Limit::DEFAULT)) => {
-                    format!("an operator sets {} back to the program's value", limit.name())
-                }
-                Some(Signal::SetLimit(limit, value)) => {
-                    format!("an operator sets {} = {value}", limit.name())
-                }
-                Some(Signal::Secret(_)) => "the leader adds to the secret".to_string(),
-                _ => format!("timer {} expires", timer.0),
-            },
+            Self::Timer(timer) if Alarm::of(timer.0).is_some() => "timers are due".to_string(),
+            Self::Timer(timer) => format!("timer {} expires", timer.0),
+            Self::Signal(signal) => signal_text(*signal),
             Self::NewTerm(term) => {
                 format!("member {} leads in term {}", term.leader_member_id, term.id)
             }
@@ -108,11 +92,12 @@ impl Output {
     pub fn text(&self, service: &dyn ClusteredService) -> String {
         match self {
             Self::Send(session, bytes) => send_text(session.0, bytes, service),
-            Self::ScheduleTimer(timer, deadline) => match Signal::of(timer.0) {
-                Some(Signal::Alarm) => format!("has its next timer at {deadline}"),
-                Some(Signal::Skipped(position)) => format!("skips {position}"),
+            Self::ScheduleTimer(timer, deadline) => match Alarm::of(timer.0) {
+                Some(Alarm::First) => format!("has its next timer at {deadline}"),
                 _ => format!("sets timer {} to {deadline}", timer.0),
             },
+            Self::Propose(Signal::Skipped(position)) => format!("skips {position}"),
+            Self::Propose(signal) => format!("proposes that {}", signal_text(*signal)),
             Self::CancelTimer(timer) => format!("cancels timer {}", timer.0),
             Self::CloseSession(session) => format!("closes session {}", session.0),
             Self::Offer(bytes) => {
@@ -121,6 +106,36 @@ impl Output {
             Self::Fail(cause) => format!("fails: {cause}"),
             Self::Emit(bytes) => format!("emits {}", Payload::FeedEvent(bytes).text(service)),
         }
+    }
+}
+
+fn signal_text(signal: Signal) -> String {
+    match signal {
+        Signal::Begin(rules) => {
+            format!("the leader proposes rules {rules} as the first")
+        }
+        Signal::Switch(rules) => format!("an operator switches to rules {rules}"),
+        Signal::BeginWith(rules, choices) => {
+            format!("the leader proposes rules {rules} as the first, with {choices:?}")
+        }
+        Signal::SwitchWith(rules, choices) => {
+            format!("an operator switches to rules {rules}, with {choices:?}")
+        }
+        Signal::Skipped(position) => format!("the leader has skipped {position}"),
+        Signal::Rehearse(rules) => {
+            format!("the switch to rules {rules} is rehearsed")
+        }
+        Signal::Constant(limit, value) => {
+            format!("the leader's program has {} = {value}", limit.name())
+        }
+        Signal::SetLimit(limit, Limit::DEFAULT) => {
+            format!("an operator sets {} back to the program's value", limit.name())
+        }
+        Signal::SetLimit(limit, value) => {
+            format!("an operator sets {} = {value}", limit.name())
+        }
+        Signal::Secret(_) => "the leader adds to the secret".to_string(),
+        Signal::Format(format) => format!("format {format} is in force"),
     }
 }
 

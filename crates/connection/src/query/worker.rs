@@ -56,7 +56,9 @@ impl QueryWorker {
     ) -> Work {
         let is_silent = |client: &QueryClient| {
             let since = self.waiting_since.filter(|_| self.is_busy());
-            since.is_some_and(|it| now.mono >= it.max(client.heard_at()) + SILENCE_MAX)
+            since.is_some_and(|it| {
+                now.mono >= it.max(cluster_client::heard_at(client)) + SILENCE_MAX
+            })
         };
         let result = match &self.phase {
             Phase::Pausing { until } if now.mono < *until => return Work::NONE.due(*until),

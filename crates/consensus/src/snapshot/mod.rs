@@ -190,7 +190,7 @@ mod tests {
         let (sessions, services) = (Sessions::new(1, Nanos(1)), Services::new(1, 1));
         let mut state = ReplicatedState { sessions, services, timers: Default::default() };
         let limits = [Signal::Constant(Limit::KeyTime, 1), Signal::SetLimit(Limit::KeyBytes, 1)];
-        let others = [Signal::Switch(2), Signal::Rehearse(2), Signal::Alarm];
+        let others = [Signal::Switch(2), Signal::Rehearse(2), Signal::Skipped(7)];
         for signal in limits.into_iter().chain(others) {
             state.timers.schedule(CorrelationId(signal.id()), 0, None);
         }
@@ -200,6 +200,6 @@ mod tests {
                 written.push(correlation_id.0);
             }
         });
-        assert_eq!(written, [Signal::Alarm.id()]);
+        assert_eq!(written, [Signal::Skipped(7).id()]);
     }
 }

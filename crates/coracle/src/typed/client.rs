@@ -181,7 +181,7 @@ fn advance<T: Data>(answer: &[u8], place: &mut FeedPlace) -> Result<Vec<FeedEven
     let (mut end, mut events) = (*place, Vec::new());
     for event in end.advance(answer).map_err(ConnectionError::from)? {
         match decode(&event.payload) {
-            Ok(payload) => events.push(event.with(payload)),
+            Ok(payload) => events.push(cluster_client::event_with(&event, payload)),
             Err(error) if events.is_empty() => return Err(error),
             Err(_) => break,
         }

@@ -1,6 +1,6 @@
 //! [`Problem`]: a refusal with its status, as RFC 9457 describes it.
 
-use cluster_service::QueryError;
+use cluster_service::query::is_failure;
 
 use cluster_client::FeedError;
 use connection::ConnectionError;
@@ -30,7 +30,7 @@ impl Problem {
 impl From<ConnectionError> for Problem {
     fn from(error: ConnectionError) -> Self {
         let status = match &error {
-            ConnectionError::QueryRefused { reason } if QueryError::is_failure(reason) => 500,
+            ConnectionError::QueryRefused { reason } if is_failure(reason) => 500,
             ConnectionError::QueryRefused { .. } => 400,
             ConnectionError::MessageTooLong { .. } => 413,
             ConnectionError::AnswerTooLong { .. } => 500,

@@ -132,6 +132,7 @@ pub(super) fn hash_outputs(outputs: &[Output]) -> u64 {
         let (words, bytes): ([i64; 3], &[u8]) = match output {
             Output::Send(session, bytes) => ([1, session.0, 0], bytes),
             Output::ScheduleTimer(timer, deadline) => ([2, timer.0, *deadline], &[]),
+            Output::Propose(signal) => ([2, signal.id(), 0], &[]),
             Output::CancelTimer(timer) => ([3, timer.0, 0], &[]),
             Output::CloseSession(session) => ([4, session.0, 0], &[]),
             Output::Offer(bytes) => ([5, 0, 0], bytes),

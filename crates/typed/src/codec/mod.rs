@@ -23,13 +23,11 @@ pub(crate) const DEPTH_MAX: usize = 128;
 /// Up to this depth a look at the markers is enough.
 const USUAL_DEPTH_MAX: usize = 16;
 
-/// Precede a command or a query in the query that asks why it is [invalid](Refusal::Invalid).
-#[doc(hidden)]
+/// Precedes a command in the query that asks why it is [invalid](Refusal::Invalid).
 pub const EXPLAIN_COMMAND: &[u8] = b"\x04explain command\n";
-#[doc(hidden)]
+/// See [`EXPLAIN_COMMAND`].
 pub const EXPLAIN_QUERY: &[u8] = b"\x04explain query\n";
 /// The query for the JSON Schemas of commands, queries, answers and events.
-#[doc(hidden)]
 pub const DESCRIBE_TYPES: &[u8] = b"\x04types";
 /// An explanation may quote its input, so it keeps only this many characters at each end.
 const EXPLANATION_END_LENGTH: usize = 400;

@@ -6,6 +6,7 @@ pub(crate) mod secret;
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 
+use cluster_service::library::{UNENCODABLE_EVENT, unreadable_event};
 use cluster_service::{
     Cluster, ClusterSessionId, EventTooLong, FeedPlace, Outbox, OutboxError, Query, TimeUnit,
 };
@@ -126,14 +127,7 @@ impl<'a, S> Context<'a, S> {
     pub fn random_bytes<const N: usize>(&mut self) -> [u8; N] {
         let rule =
             "random values need format 8: run `coracle activate` (docs/operating/upgrade.md)";
-        self.try_random_bytes().unwrap_or_else(|| panic!("{rule}"))
-    }
-
-    /// `None` before format 8.
-    #[doc(hidden)]
-    pub fn try_random_bytes<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.scope.effects.has_drawn = true;
-        self.scope.draws.next()
+        try_random_bytes(self).unwrap_or_else(|| panic!("{rule}"))
     }
 
     /// Undoes all that this handler does to the state, the timers, the events and the reports, once
@@ -175,9 +169,9 @@ impl<S: Events> Context<'_, S> {
         readers: impl IntoIterator<Item = impl AsRef<str>>,
         event: &S::Event,
     ) -> Result<(), EventTooLong> {
-        let (salt, start) = (self.try_random_bytes(), self.scope.effects.truncate());
+        let (salt, start) = (try_random_bytes(self), self.scope.effects.truncate());
         PrivateEvent::begin(salt.unwrap_or_default(), readers, &mut self.scope.effects.bytes)
-            .ok_or_else(EventTooLong::unencodable)?;
+            .ok_or(UNENCODABLE_EVENT)?;
         self.add_event(start, event)
     }
 
@@ -186,13 +180,13 @@ impl<S: Events> Context<'_, S> {
     fn add_event(&mut self, start: usize, event: &S::Event) -> Result<(), EventTooLong> {
         let Scope { cluster, options, effects, is_exact, .. } = &mut self.scope;
         let (codec, payload_start) = (options.event_codec, effects.bytes.len());
-        codec.encode(event, &mut effects.bytes).map_err(|_| EventTooLong::unencodable())?;
+        codec.encode(event, &mut effects.bytes).map_err(|_| UNENCODABLE_EVENT)?;
         let (bytes, payload) = (&effects.bytes[start..], &effects.bytes[payload_start..]);
         if bytes.len() > EVENT_LENGTH_MAX {
             // This only makes the error.
             return cluster.emit(bytes);
         } else if *is_exact && !codec.is_readable(event, payload) {
-            return Err(EventTooLong::unreadable(bytes.len()));
+            return Err(unreadable_event(bytes.len()));
         }
         effects.event_ends.push(effects.bytes.len());
         Ok(())
@@ -254,6 +248,12 @@ impl QueryContext<'_> {
     pub const fn feed_place(&self) -> FeedPlace {
         self.0.feed_place()
     }
+}
+
+/// Like [`Context::random_bytes`], but `None` before format 8.
+pub fn try_random_bytes<S, const N: usize>(context: &mut Context<'_, S>) -> Option<[u8; N]> {
+    context.scope.effects.has_drawn = true;
+    context.scope.draws.next()
 }
 
 pub(crate) fn principal_of<'a>(cluster: &'a Cluster<'_>, session: ClusterSessionId) -> &'a str {

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::io::Write as _;
 
+use cluster_service::query::is_of_operator;
 use cluster_service::{FeedPlace, Query, QueryError, StateHasher};
 use wire::cluster::tables::{BEGIN_COPY, LAST_PAGE, NEXT_PAGE, NOT_ALLOWED, ROW, TOO_MANY_COPIES};
 
@@ -89,7 +90,7 @@ impl Runner {
         query: &Query<'_>,
         name: &str,
     ) -> Result<(usize, &'static str), QueryError> {
-        let is_allowed = query.is_of_operator()
+        let is_allowed = is_of_operator(query)
             || is_privileged(query.principal())
             || str::from_utf8(query.principal()).is_ok_and(|it| self.service.shows_table(it, name));
         if !is_allowed || !self.admits(|| query.principal()) {

@@ -8,6 +8,7 @@
 
 use std::panic::resume_unwind;
 
+use cluster_service::deduplication::disk_keys;
 use cluster_service::disk::{DiskMap, Store, StoredMap};
 use cluster_service::snapshot::{encode_words, split_words};
 
@@ -40,7 +41,7 @@ impl Runner {
     /// Follows each event, so that all members seal at the same points.
     #[inline]
     pub(super) fn make_room(&mut self) {
-        let (Disk { store, has_tables, .. }, keys) = (&self.disk, self.answers.disk_keys());
+        let (Disk { store, has_tables, .. }, keys) = (&self.disk, disk_keys(&mut self.answers));
         keys.tidy(store.as_ref());
         let Some(store) = store.as_ref().filter(|_| *has_tables || !keys.periods.is_empty()) else {
             return;
@@ -84,7 +85,7 @@ impl Runner {
             let own = field.as_disk_table().into_iter().flat_map(|it| it.maps());
             maps.extend(own.map(|map| (named(name, &[]), map.clone())));
         }
-        let periods = self.answers.disk_keys().periods.iter();
+        let periods = disk_keys(&mut self.answers).periods.iter();
         maps.extend(periods.map(|(times, map)| (named("", &encode_words(times)), map.clone())));
         let names_files = self.names_files();
         Box::new(maps.into_iter().flat_map(move |(prefix, map)| {
@@ -111,7 +112,9 @@ impl Runner {
             match owner {
                 Owner::Table(name) => self.restore_table(&name, &maps)?,
                 Owner::Keys(times) => {
-                    self.answers.disk_keys().periods.extend(maps.into_iter().map(|it| (times, it)));
+                    disk_keys(&mut self.answers)
+                        .periods
+                        .extend(maps.into_iter().map(|it| (times, it)));
                 }
             }
         }

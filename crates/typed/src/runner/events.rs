@@ -1,7 +1,9 @@
-//! Executes the events of the log: commands, timers and signals.
+//! Executes the commands of the log.
 
-use cluster_service::{Admission, Cluster, ClusterSessionId, TimerId};
-use wire::cluster::rules::{Choices, Signal};
+use cluster_service::deduplication::forget_key;
+use cluster_service::library::{add_to_counter, propose};
+use cluster_service::{Admission, Cluster, ClusterSessionId};
+use wire::cluster::rules::Signal;
 use wire::counters::table::service::REFUSALS;
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::reports::Acknowledgement;
@@ -38,9 +40,9 @@ impl Runner {
                 // its key, because its repetition would end the members again. So does a failed
                 // one, because its caller relies on that it has had no effect.
                 if let Err(Invalid | UnknownField | Forbidden | QuotaExceeded) = result {
-                    self.answers.forget_key();
+                    forget_key(&mut self.answers);
                 }
-                cluster.add_to_counter(REFUSALS, usize::from(result.is_err()));
+                add_to_counter(cluster, REFUSALS, usize::from(result.is_err()));
                 self.set_alarm(cluster);
                 if let Err(refusal) = result {
                     refusal.write(&mut self.answer, 0);
@@ -89,99 +91,12 @@ impl Runner {
         let position = cluster.position().0 - offset;
         if self.to_skip.contains(&position) {
             self.head.skipped.insert(position, false);
-            cluster.schedule_timer(TimerId(Signal::Skipped(position).id()), 0);
+            propose(cluster, Signal::Skipped(position));
             return None;
         }
         self.set_running(Some(position));
         let result = run(self, cluster);
         self.set_running(None);
         Some(result)
-    }
-
-    /// The leader's proposal reaches the log, so each later program knows how that began.
-    pub(super) fn on_new_term(&self, cluster: &mut Cluster<'_>) {
-        if self.head.rules == 0 {
-            cluster.schedule_timer(self.own_beginning(), 0);
-        }
-    }
-
-    fn own_beginning(&self) -> TimerId {
-        let newest = self.newest_version();
-        TimerId(Signal::BeginWith(newest.number, newest.declared.choices()).id())
-    }
-
-    fn on_begin(
-        &mut self,
-        cluster: &mut Cluster<'_>,
-        rules: u32,
-        choices: Choices,
-    ) -> Result<(), String> {
-        cluster.cancel_timer(self.own_beginning());
-        // A program without formats ignores every signal before this one, and has to end.
-        if self.head.is_activated() {
-            cluster.schedule_timer(TimerId(Signal::Format(self.head.format).id()), 0);
-        }
-        self.log_choices(0, choices);
-        self.begin(rules)?;
-        self.check_receivers().map(|()| self.service.rebuild())
-    }
-
-    pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        let result = match (Signal::of(timer.0), self.head.rules) {
-            (Some(Signal::Format(format)), _) => {
-                return self.on_format(format).unwrap_or_else(|cause| cluster.fail(cause));
-            }
-            (Some(Signal::Constant(limit, value)), _) => return self.on_constant(limit, value),
-            (Some(Signal::SetLimit(limit, value)), _) => return self.on_set_limit(limit, value),
-            (Some(Signal::Secret(part)), _) if self.head.has_random() => {
-                return self.add_to_secret(part);
-            }
-            (Some(Signal::Begin(rules)), 0) => self.on_begin(cluster, rules, Choices::default()),
-            (Some(Signal::BeginWith(rules, choices)), 0) => self.on_begin(cluster, rules, choices),
-            (_, 0) => return,
-            (Some(Signal::Rehearse(rules)), _) => {
-                return self.rehearse(cluster.position().0, rules);
-            }
-            (Some(Signal::Switch(rules)), it) if rules > it => {
-                self.on_switch(cluster, rules, Choices::default())
-            }
-            (Some(Signal::SwitchWith(rules, choices)), it) if rules > it => {
-                self.on_switch(cluster, rules, choices)
-            }
-            (Some(Signal::Skipped(position)), _) => self.confirm(position),
-            (Some(Signal::Alarm), _) => {
-                self.on_alarm(cluster);
-                Ok(())
-            }
-            (Some(Signal::MoreTimers(_)), _) => {
-                self.fire_due(cluster);
-                Ok(())
-            }
-            _ => return,
-        };
-        result.unwrap_or_else(|cause| cluster.fail(cause));
-        self.set_alarm(cluster);
-        self.make_room();
-    }
-
-    fn add_to_secret(&mut self, part: u64) {
-        // A handler that is repeated has to draw the same values.
-        self.run.end();
-        self.head.secret.add(part);
-        self.effects.has_drawn = false;
-    }
-
-    fn confirm(&mut self, position: i64) -> Result<(), String> {
-        if self.head.refused.remove(&position) {
-            self.head.skipped.insert(position, true);
-        }
-        self.head.skipped.get_mut(&position).map(|is_confirmed| *is_confirmed = true).ok_or_else(
-            || {
-                format!(
-                    "this program has executed what the cluster has skipped: run \
-                 `coracle skip PLACE {position} --force`, and start it again"
-                )
-            },
-        )
     }
 }

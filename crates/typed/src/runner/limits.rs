@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use cluster_service::deduplication::disk_keys;
 use serde::{Deserialize, Serialize};
 use wire::cluster::rules::{DEFAULTS_FORMAT, Limit, LimitState};
 
@@ -59,7 +60,7 @@ impl Runner {
         self.outbox.set_limits(self.options.reports);
         self.answers.set_key_limits(self.options.key_time, self.options.key_bytes);
         let has_disk = self.head.has_disk();
-        self.answers.disk_keys().takes_new_keys =
+        disk_keys(&mut self.answers).takes_new_keys =
             has_disk && value_of(&self.options, Limit::KeyBytes) == Limit::VALUE_MAX;
         // Only the log sets a quota, so that programs with other constants refuse alike.
         let quota = |limit| self.logged(limit).map_or(Limit::VALUE_MAX, |it| it.value);

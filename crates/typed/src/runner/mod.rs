@@ -11,6 +11,7 @@ mod head;
 mod limits;
 mod migration;
 mod releases;
+mod signals;
 mod snapshot;
 mod timers;
 mod transaction;
@@ -19,13 +20,16 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 
+use cluster_service::deduplication::{disk_keys, key_wait};
 use cluster_service::disk::{Store, Visit};
+use cluster_service::library::{set_counter, set_table_sizes};
 use cluster_service::managed::{HandlerMark, Managed, ReleaseState};
 use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
 use runtime::{Nanos, Now, Work};
+use wire::cluster::rules::Signal;
 use wire::counters::table::service::QUOTA_FILL;
 use wire::numbered::envelope::{KEY_WAIT, is_member};
 
@@ -105,30 +109,28 @@ struct Runner {
 
 impl<S: Service> Default for Typed<S> {
     fn default() -> Self {
-        Self::running::<S>()
+        running::<S, S>()
     }
 }
 
 impl<S: Service> Typed<S> {
-    /// The program of another version, for tests of an upgrade.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn running<Other: Service>() -> Self {
-        Self { runner: Runner::new::<Other>(), service: PhantomData }
-    }
-
     /// The state; `None` until the rules of `S` are in force.
     #[must_use]
     pub fn state(&self) -> Option<&S> {
         (&*self.runner.service as &dyn Any).downcast_ref().filter(|_| self.runner.head.rules > 0)
     }
+}
 
-    /// The reports that are not acknowledged.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn outbox(&self) -> &Outbox {
-        &self.runner.outbox
-    }
+/// The program of the version `Other`, for tests of an upgrade to `S`.
+#[must_use]
+pub fn running<S, Other: Service>() -> Typed<S> {
+    Typed { runner: Runner::new::<Other>(), service: PhantomData }
+}
+
+/// The reports that are not acknowledged.
+#[must_use]
+pub const fn outbox_of<S>(service: &Typed<S>) -> &Outbox {
+    &service.runner.outbox
 }
 
 /// Whether this principal has every right: a member, or any client of a cluster without keys.
@@ -155,7 +157,7 @@ impl<S: Service> ClusteredService for Typed<S> {
         } else if self.runner.is_about_timers(query.message(), || query.principal()) {
             self.runner.list_failed_timers(answer);
         } else if query.message() == KEY_WAIT {
-            let wait = self.runner.answers.key_wait(query.principal());
+            let wait = key_wait(&self.runner.answers, query.principal());
             answer.extend(wait.as_millis().to_string().bytes());
         } else if query.message() == crate::codec::DESCRIBE_TYPES {
             answer.extend(service.types(self.runner.options.event_codec).bytes());
@@ -168,7 +170,10 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        self.runner.on_timer(cluster, timer);
+        match Signal::of(timer.0) {
+            Some(signal) => self.runner.on_signal(cluster, signal),
+            None => self.runner.on_timer(cluster, timer),
+        }
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, _: &LeadershipTerm) {
@@ -179,8 +184,11 @@ impl<S: Service> ClusteredService for Typed<S> {
         if self.runner.sizes_due.is_none_or(|due| now.mono >= due) {
             self.runner.sizes_due = Some(now.mono + SIZES_INTERVAL);
             let fields = self.runner.fields().into_iter();
-            cluster.set_table_sizes(fields.filter_map(|(name, it)| Some((name, it.table_size()?))));
-            cluster.set_counter(QUOTA_FILL, self.runner.quota_fill_percent());
+            set_table_sizes(
+                cluster,
+                fields.filter_map(|(name, it)| Some((name, it.table_size()?))),
+            );
+            set_counter(cluster, QUOTA_FILL, self.runner.quota_fill_percent());
             self.runner.age_copies();
         }
         Work::NONE
@@ -362,7 +370,7 @@ impl Managed for Runner {
 
     fn for_each_disk_map(&mut self, visit: &mut Visit<'_>) {
         self.service.for_each_disk_map(visit);
-        self.answers.disk_keys().for_each(visit);
+        disk_keys(&mut self.answers).for_each(visit);
     }
 
     fn freeze(&mut self) -> bool {

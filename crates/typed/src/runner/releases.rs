@@ -3,8 +3,9 @@
 
 use std::ops::RangeInclusive;
 
+use cluster_service::Cluster;
+use cluster_service::library::propose;
 use cluster_service::managed::{Managed as _, skipped_value};
-use cluster_service::{Cluster, TimerId};
 use runtime::point::is_bug_injected;
 use wire::cluster::rules::{Choices, DEFAULTS_FORMAT, Signal};
 
@@ -168,7 +169,7 @@ impl Runner {
             // The state has changed since the rehearsal. A corrected program would succeed here, so
             // the log has to record the refusal.
             self.head.refused.insert(position);
-            cluster.schedule_timer(TimerId(Signal::Skipped(position).id()), 0);
+            propose(cluster, Signal::Skipped(position));
             self.release.gap_position = position;
         }
         self.note_attempt(position, rules, result);

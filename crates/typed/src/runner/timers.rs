@@ -2,9 +2,10 @@
 
 use std::io::Write as _;
 
+use cluster_service::library::set_counter;
 use cluster_service::{Cluster, TimerId};
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{FAILED_TIMERS as REQUEST, Signal};
+use wire::cluster::rules::{Alarm, FAILED_TIMERS as REQUEST};
 use wire::counters::table::service::FAILED_TIMERS;
 
 use super::transaction::Handler;
@@ -46,19 +47,29 @@ impl Rounds {
 }
 
 impl Runner {
-    pub(super) fn on_alarm(&mut self, cluster: &mut Cluster<'_>) {
+    pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+        match Alarm::of(timer.0).filter(|_| self.head.rules > 0) {
+            Some(Alarm::First) => self.on_alarm(cluster),
+            Some(Alarm::More(_)) => self.fire_due(cluster),
+            None => return,
+        }
+        self.set_alarm(cluster);
+        self.make_room();
+    }
+
+    fn on_alarm(&mut self, cluster: &mut Cluster<'_>) {
         self.fire_due(cluster);
         let time = time_of(cluster);
         let has_more = self.service.next_timer().is_some_and(|it| it.0 <= time);
         self.head.rounds =
             (has_more && self.head.has_failures()).then(|| Rounds::next(self.head.rounds, time));
         for number in 1..self.head.rounds.map_or(1, |it| it.events) {
-            cluster.schedule_timer(TimerId(Signal::MoreTimers(number).id()), 0);
+            cluster.schedule_timer(TimerId(Alarm::More(number).id()), 0);
         }
         self.head.alarm = None;
     }
 
-    pub(super) fn fire_due(&mut self, cluster: &mut Cluster<'_>) {
+    fn fire_due(&mut self, cluster: &mut Cluster<'_>) {
         let time = time_of(cluster);
         for offset in (0..TIMERS_PER_EVENT).rev() {
             let Some((_, field)) = self.service.next_timer().filter(|it| it.0 <= time) else {
@@ -85,7 +96,7 @@ impl Runner {
         {
             self.head.alarm = Some(deadline);
             let deadline = deadline.max(0).saturating_mul(ticks_per_milli(cluster));
-            cluster.schedule_timer(TimerId(Signal::Alarm.id()), deadline);
+            cluster.schedule_timer(TimerId(Alarm::First.id()), deadline);
         }
         if self.has_failed_timers {
             self.show_failed_timers(cluster);
@@ -94,7 +105,7 @@ impl Runner {
 
     pub(super) fn show_failed_timers(&mut self, cluster: &mut Cluster<'_>) {
         let count = self.service.failed_timer_count();
-        cluster.set_counter(FAILED_TIMERS, count);
+        set_counter(cluster, FAILED_TIMERS, count);
         self.has_failed_timers = count > 0;
     }
 

@@ -8,7 +8,9 @@
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use cluster_service::library::{add_to_counter, on_failed_handler, reborrow};
 use cluster_service::managed::panic_text;
+use cluster_service::outbox::transaction as reports;
 use cluster_service::{Cluster, ClusterSessionId, Outbox};
 use wire::counters::table::service::FAILED_HANDLERS;
 
@@ -146,7 +148,7 @@ impl Runner {
             this.begin_transaction(cluster);
             let (session, is_exact) = (handler.session(), this.head.is_activated());
             let Self { service, outbox, effects, answer, options, answers, head, .. } = this;
-            let (cluster, caller) = (cluster.reborrow(), session.and_then(|_| answers.caller()));
+            let (cluster, caller) = (reborrow(cluster), session.and_then(|_| answers.caller()));
             let repeated_time = None;
             let scope = Scope {
                 cluster,
@@ -232,8 +234,8 @@ impl Runner {
     ) -> Refusal {
         // So members with equal hashes have the same failures.
         self.head.add_answer(&position.to_le_bytes());
-        cluster.add_to_counter(FAILED_HANDLERS, usize::from(cause.is_some()));
-        cluster.on_failed_handler(position, cause);
+        add_to_counter(cluster, FAILED_HANDLERS, usize::from(cause.is_some()));
+        on_failed_handler(cluster, position, cause);
         Refusal::Failed
     }
 
@@ -247,12 +249,12 @@ impl Runner {
         }
         effects.event_ends.clear();
         (effects.wants_undo, effects.has_answered_err) = (false, false);
-        self.outbox.begin();
+        reports::begin(&mut self.outbox);
     }
 
     #[inline]
     fn commit(&mut self, cluster: &mut Cluster<'_>, handler: Handler<'_>, position: i64) {
-        self.outbox.commit(cluster);
+        reports::commit(&mut self.outbox, cluster);
         let mut start = 0;
         for &end in &self.effects.event_ends {
             let _checked = cluster.emit(&self.effects.bytes[start..end]);
@@ -272,7 +274,7 @@ impl Runner {
     fn undo(&mut self, cluster: &mut Cluster<'_>, is_err: bool) -> bool {
         let is_exact = self.head.is_activated();
         let Self { service, run, effects, options, outbox, head, tables, .. } = self;
-        outbox.undo();
+        reports::undo(outbox);
         run.end();
         let hash =
             |service: &dyn Rules| (!run.rebuilt.is_empty()).then(|| service.hash_of_tables(tables));
@@ -292,7 +294,7 @@ impl Runner {
             effects.event_ends.clear();
             answer.clear();
             let scope = Scope {
-                cluster: cluster.reborrow(),
+                cluster: reborrow(cluster),
                 session: None,
                 caller: Some(&run.bytes[principal]),
                 outbox: &mut outbox,

@@ -51,7 +51,7 @@ impl<T: Data> ClusteredService for Probe<T> {
         let secret = crate::context::secret::Secret::default();
         let mut context = Context::<Sender<T>>::new(Scope {
             draws: secret.draws(0),
-            cluster: cluster.reborrow(),
+            cluster: cluster_service::library::reborrow(cluster),
             session,
             outbox: &mut outbox,
             caller: None,

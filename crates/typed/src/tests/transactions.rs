@@ -159,7 +159,7 @@ impl Member {
 
     fn view(&self) -> impl std::fmt::Debug + PartialEq {
         let TestCluster { service, sent, events, .. } = &self.cluster;
-        (service.state(), service.outbox().state_hash(), sent, events)
+        (service.state(), crate::outbox_of(service).state_hash(), sent, events)
     }
 
     fn failed_timers(&self, principal: &[u8]) -> String {

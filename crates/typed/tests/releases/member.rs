@@ -27,7 +27,7 @@ const SESSION: i64 = 1;
 pub(crate) type Program = fn() -> Typed<Shop>;
 
 pub(crate) fn program<S: Service>() -> Typed<Shop> {
-    Typed::running::<S>()
+    coracle_typed::running::<_, S>()
 }
 
 #[derive(Clone)]

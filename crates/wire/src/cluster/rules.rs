@@ -250,13 +250,40 @@ impl RulesReport<'_> {
     }
 }
 
-/// An event of the log for a typed service. It is the id of a timer, because no client can forge
-/// one, and every consensus module and tool knows timers.
+/// The timers of the cluster that stand for all those of a typed service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Signal {
+pub enum Alarm {
     /// Timers of the service may be due.
-    Alarm,
+    First,
+    /// More are due than one alarm fires. The number only tells such alarms apart.
+    More(u32),
+}
+
+impl Alarm {
+    /// The id of its timer.
+    #[must_use]
+    pub const fn id(self) -> i64 {
+        match self {
+            Self::First => id_of(0, 0),
+            Self::More(number) => id_of(7, number as i64),
+        }
+    }
+
+    /// `None` for other timers.
+    #[must_use]
+    pub fn of(id: i64) -> Option<Self> {
+        [Self::First, Self::More(id as u32)].into_iter().find(|it| it.id() == id)
+    }
+}
+
+const fn id_of(kind: i64, value: i64) -> i64 {
+    (SIGNAL as i64 + kind) << 56 | value
+}
+
+/// An entry of the log about the versions, skips, limits or secret of a typed service. It has the
+/// bytes of a timer event, which no client can forge, and every consensus module and tool knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
     /// The first rules of a log.
     Begin(u32),
     /// An operator switches to these rules.
@@ -275,18 +302,15 @@ pub enum Signal {
     Constant(Limit, u64),
     /// An operator sets a limit.
     SetLimit(Limit, u64),
-    /// More timers are due than one alarm fires. The number only tells such signals apart.
-    MoreTimers(u32),
     /// The leader adds 48 random bits to the secret from which a service draws random values.
     Secret(u64),
 }
 
 impl Signal {
-    /// The id of its timer.
+    /// Its encoding, which takes the place of the id of a timer.
     #[must_use]
     pub const fn id(self) -> i64 {
         let (kind, value) = match self {
-            Self::Alarm => (0, 0),
             Self::Begin(rules) => (1, rules as i64),
             Self::Switch(rules) => (2, rules as i64),
             Self::BeginWith(rules, it) => (1, (it.bits() as i64) << 32 | rules as i64),
@@ -296,31 +320,29 @@ impl Signal {
             Self::Rehearse(rules) => (4, rules as i64),
             Self::Constant(limit, value) => (5, limit.pack(value)),
             Self::SetLimit(limit, value) => (6, limit.pack(value)),
-            Self::MoreTimers(number) => (7, number as i64),
             Self::Secret(part) => (8, SECRET_TAG | (part & SECRET_MASK) as i64),
         };
-        (SIGNAL as i64 + kind) << 56 | value
+        id_of(kind, value)
     }
 
-    /// `None` for other timers.
+    /// `None` for the id of a timer.
     #[must_use]
     pub fn of(id: i64) -> Option<Self> {
         let value = id & ((1 << 56) - 1);
         let rules = value as u32;
         let format = Self::Format(rules & !FORMAT_BIT);
-        let all =
-            [Self::Alarm, Self::Begin(rules), format, Self::Switch(rules), Self::Skipped(value)];
+        let all = [Self::Begin(rules), format, Self::Switch(rules), Self::Skipped(value)];
         let of_limits = Limit::unpack(value)
             .into_iter()
             .flat_map(|(limit, it)| [Self::Constant(limit, it), Self::SetLimit(limit, it)]);
         let secret = Self::Secret(value as u64 & SECRET_MASK);
-        let later = [Self::Rehearse(rules), Self::MoreTimers(rules), secret];
+        let later = [Self::Rehearse(rules), secret];
         let choices = Choices::of_bits((value >> 32) as i32);
         let chosen = [Self::BeginWith(rules, choices), Self::SwitchWith(rules, choices)];
         all.into_iter().chain(later).chain(chosen).chain(of_limits).find(|it| it.id() == id)
     }
 
-    /// Whether only the consensus module of the leader sets this timer, after checks that hold only
+    /// Whether only the consensus module of the leader proposes this, after checks that hold only
     /// for its term.
     #[must_use]
     pub const fn is_proposal(self) -> bool {
@@ -376,7 +398,9 @@ mod tests {
     #[test]
     fn signals_have_the_documented_ids() {
         let of = |id: u64| Signal::of(id.cast_signed());
-        assert_eq!(of(0xC800_0000_0000_0000), Some(Signal::Alarm));
+        let alarms = [0xC800_0000_0000_0000, 0xCF00_0000_0000_0003].map(u64::cast_signed);
+        assert_eq!(alarms.map(Alarm::of), [Some(Alarm::First), Some(Alarm::More(3))]);
+        assert_eq!(alarms.map(Signal::of), [None; 2]);
         assert_eq!(of(0xC900_0000_0000_0001), Some(Signal::Begin(1)));
         assert_eq!(of(0xCA00_0000_0000_0002), Some(Signal::Switch(2)));
         let [keeps, admits] = [1, 2].map(Choices::of_bits);

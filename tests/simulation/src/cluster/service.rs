@@ -411,7 +411,7 @@ impl ClusteredService for HashChainService {
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
         self.gauge = Some(cluster.add_gauge(1_000, "events applied"));
         self.deduplication.set_key_limits(KEY_TIME, lock(&self.oracle).key_bytes());
-        cluster.set_feed_file_length(super::feed::FILE_LENGTH);
+        cluster_service::library::set_feed_file_length(cluster, super::feed::FILE_LENGTH);
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);
         self.show_echoes();
     }

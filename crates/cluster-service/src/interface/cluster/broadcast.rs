@@ -3,6 +3,7 @@
 use wire::counters::table::service::DROPPED_BROADCASTS;
 
 use super::Cluster;
+use super::library::add_to_counter;
 use crate::interface::service::ClusterSessionId;
 
 impl Cluster<'_> {
@@ -17,7 +18,7 @@ impl Cluster<'_> {
         message: &[u8],
     ) -> usize {
         let dropped = sessions.into_iter().filter(|&it| self.send(it, message).is_err()).count();
-        self.add_to_counter(DROPPED_BROADCASTS, dropped);
+        add_to_counter(self, DROPPED_BROADCASTS, dropped);
         dropped
     }
 
@@ -26,7 +27,7 @@ impl Cluster<'_> {
         let indexes = 0..self.sessions().len();
         let dropped =
             indexes.filter(|&index| self.send(self.sessions()[index], message).is_err()).count();
-        self.add_to_counter(DROPPED_BROADCASTS, dropped);
+        add_to_counter(self, DROPPED_BROADCASTS, dropped);
         dropped
     }
 }

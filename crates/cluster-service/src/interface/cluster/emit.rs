@@ -15,11 +15,11 @@ use crate::interface::tail::Tail;
 pub struct EventTooLong {
     /// In bytes; 0 if the event cannot be encoded.
     pub length: usize,
-    cause: Cause,
+    pub(super) cause: Cause,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
+pub(super) enum Cause {
     Length,
     Unencodable,
     Unreadable,
@@ -30,18 +30,6 @@ impl EventTooLong {
     #[must_use]
     pub fn is_too_long(&self) -> bool {
         self.cause == Cause::Length
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn unencodable() -> Self {
-        Self { length: 0, cause: Cause::Unencodable }
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn unreadable(length: usize) -> Self {
-        Self { length, cause: Cause::Unreadable }
     }
 }
 
@@ -88,12 +76,6 @@ impl<'a> Cluster<'a> {
         }
         self.tail.iter_mut().for_each(|tail| tail.push(self.event.millis(), event));
         Ok(())
-    }
-
-    /// For simulations, whose runs should fill many files. Call it in `on_start`.
-    #[doc(hidden)]
-    pub fn set_feed_file_length(&mut self, length: usize) {
-        self.tail.iter_mut().for_each(|tail| tail.chunk_length = length);
     }
 
     #[inline]

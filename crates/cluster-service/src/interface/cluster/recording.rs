@@ -52,7 +52,7 @@ impl Cluster<'_> {
         let mut outputs: Vec<_> =
             sent.into_iter().map(|(session, bytes)| Output::Send(session, bytes)).collect();
         requests.drain(|request, _| {
-            outputs.extend(self.repeat_request(request).filter(|it| !is_proposal(it)));
+            outputs.extend(self.repeat_request(request).filter(|it| !is_beginning(it)));
             true
         });
         for event in tail.events() {
@@ -75,7 +75,10 @@ impl Cluster<'_> {
             ToModule::ScheduleTimer(request) => {
                 let timer = TimerId(request.correlation_id);
                 self.schedule_timer(timer, request.deadline);
-                Output::ScheduleTimer(timer, request.deadline)
+                match Signal::of(timer.0).filter(|_| request.deadline == 0) {
+                    Some(signal) => Output::Propose(signal),
+                    None => Output::ScheduleTimer(timer, request.deadline),
+                }
             }
             ToModule::CancelTimer(request) => {
                 let timer = TimerId(request.correlation_id);
@@ -98,11 +101,13 @@ impl Cluster<'_> {
 }
 
 /// Each program proposes its own rules for a new log, so that is no difference between two.
-fn is_proposal(output: &Output) -> bool {
-    let (Output::ScheduleTimer(timer, _) | Output::CancelTimer(timer)) = output else {
-        return false;
+fn is_beginning(output: &Output) -> bool {
+    let signal = match output {
+        Output::Propose(signal) => Some(*signal),
+        Output::CancelTimer(timer) => Signal::of(timer.0),
+        _ => None,
     };
-    matches!(Signal::of(timer.0), Some(Signal::Begin(_) | Signal::BeginWith(..)))
+    matches!(signal, Some(Signal::Begin(_) | Signal::BeginWith(..)))
 }
 
 /// Passes messages on to `inner`, and keeps a copy of each.

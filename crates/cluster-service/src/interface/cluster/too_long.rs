@@ -7,6 +7,7 @@ use wire::counters::table::service::TOO_LONG_ANSWERS;
 use wire::numbered::{AnswerHeader, AnswerStatus, MARKED_HEADER_LENGTH, Marked};
 
 use super::Cluster;
+use super::library::add_to_counter;
 use crate::interface::service::ClusterSessionId;
 
 impl Cluster<'_> {
@@ -29,7 +30,7 @@ impl Cluster<'_> {
         let lengths = lengths.map(u64::to_le_bytes);
         // If this fails too, the client repeats its message.
         let _ = self.egress.send(session, &[&marked.encode(), lengths.as_flattened()]);
-        self.add_to_counter(TOO_LONG_ANSWERS, 1);
+        add_to_counter(self, TOO_LONG_ANSWERS, 1);
     }
 }
 

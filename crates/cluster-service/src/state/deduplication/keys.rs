@@ -16,6 +16,7 @@ use super::records::{KEY, decode_words};
 use super::{Admission, Deduplication, DiskKeys};
 use crate::hash::StateHasher;
 use crate::interface::cluster::Cluster;
+use crate::interface::cluster::library::{add_to_counter, set_counter};
 use crate::interface::service::ClusterSessionId;
 
 /// What an entry takes in the maps and on the heap, besides its bytes.
@@ -36,11 +37,11 @@ impl Deduplication {
         message: &'m [u8],
     ) -> Admission<'s, 'm> {
         self.keys.caller.clear();
-        self.forget_key();
+        forget_key(self);
         if self.keys.bytes > 0 {
             (0..EXPIRED_MAX).try_for_each(|_| self.keys.expire_first(cluster.key_time()));
-            cluster.set_counter(KEY_BYTES, self.keys.bytes);
-            cluster.set_counter(KEY_FILL, self.keys.fill_percent());
+            set_counter(cluster, KEY_BYTES, self.keys.bytes);
+            set_counter(cluster, KEY_FILL, self.keys.fill_percent());
         }
         if !self.keys.disk.periods.is_empty() {
             self.keys.disk.expire(cluster.key_time().saturating_sub(self.keys.limits().0));
@@ -61,7 +62,7 @@ impl Deduplication {
             Ok(None) => Admission::Execute { header, payload: envelope.payload },
             Ok(Some(earlier)) => Admission::Reply(self.answer(header, &earlier)),
             Err(refusal) => {
-                cluster.add_to_counter(REFUSALS, 1);
+                add_to_counter(cluster, REFUSALS, 1);
                 Admission::Reply(self.answer(header, refusal))
             }
         }
@@ -79,27 +80,6 @@ impl Deduplication {
     /// 256 MiB. Both must be equal on all members. Only the time in which the cluster runs counts.
     pub fn set_key_limits(&mut self, time: Duration, bytes: usize) {
         self.keys.limits = Some((time.as_millis().try_into().unwrap_or(i64::MAX), bytes));
-    }
-
-    /// From the last message on, how long it takes until this principal has room for a new key.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn key_wait(&self, principal: &[u8]) -> Duration {
-        Duration::from_millis(self.keys.wait_ms(principal).try_into().unwrap_or(0))
-    }
-
-    /// Only a typed service has any.
-    #[doc(hidden)]
-    #[inline]
-    pub const fn disk_keys(&mut self) -> &mut DiskKeys {
-        &mut self.keys.disk
-    }
-
-    /// Leaves the key of the admitted request unused.
-    #[doc(hidden)]
-    #[inline]
-    pub fn forget_key(&mut self) {
-        self.keys.admitted.clear();
     }
 }
 
@@ -271,6 +251,24 @@ impl Keys {
         self.hash ^= StateHasher::new().bytes(record).finish();
         self.records.pop_front().map(drop)
     }
+}
+
+/// From the last message on, how long it takes until this principal has room for a new key.
+#[must_use]
+pub fn key_wait(deduplication: &Deduplication, principal: &[u8]) -> Duration {
+    Duration::from_millis(deduplication.keys.wait_ms(principal).try_into().unwrap_or(0))
+}
+
+/// Only a typed service has any.
+#[inline]
+pub const fn disk_keys(deduplication: &mut Deduplication) -> &mut DiskKeys {
+    &mut deduplication.keys.disk
+}
+
+/// Leaves the key of the admitted request unused.
+#[inline]
+pub fn forget_key(deduplication: &mut Deduplication) {
+    deduplication.keys.admitted.clear();
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use wire::numbered::{Marked, NOT_NUMBERED, OpenEpoch, RequestHeader};
 
 use super::{Admission, Deduplication};
 use crate::interface::cluster::Cluster;
+use crate::interface::cluster::library::add_to_counter;
 
 impl Deduplication {
     /// Like [`Deduplication::admit`], for a service that accepts only numbered messages. Any other
@@ -26,7 +27,7 @@ impl Deduplication {
         if is_first_version || OpenEpoch::decode(message).is_some() {
             return self.admit_in(cluster, message);
         }
-        cluster.add_to_counter(UNNUMBERED_MESSAGES, 1);
+        add_to_counter(cluster, UNNUMBERED_MESSAGES, 1);
         Admission::Reply(NOT_NUMBERED)
     }
 }

@@ -42,39 +42,38 @@ impl Transaction {
     }
 }
 
-#[doc(hidden)]
-impl Outbox {
-    /// Until [`Self::commit`] or [`Self::undo`], nothing is sent.
-    #[inline]
-    pub const fn begin(&mut self) {
-        self.transaction.is_open = true;
-    }
+/// Until [`commit`] or [`undo`], nothing is sent.
+#[inline]
+pub const fn begin(outbox: &mut Outbox) {
+    outbox.transaction.is_open = true;
+}
 
-    #[inline]
-    pub fn commit(&mut self, cluster: &mut Cluster<'_>) {
-        self.show_fill(cluster, false);
-        let Transaction { is_open, undo, messages, bytes } = &mut self.transaction;
-        *is_open = false;
-        if undo.is_empty() {
-            return;
-        }
-        let mut rest = &bytes[..];
-        for (session, length) in messages.drain(..) {
-            let _ = cluster.send(session, rest.split_off(..length).unwrap_or_default());
-        }
-        bytes.clear();
-        undo.clear();
+/// Sends what the handler has reported.
+#[inline]
+pub fn commit(outbox: &mut Outbox, cluster: &mut Cluster<'_>) {
+    outbox.show_fill(cluster, false);
+    let Transaction { is_open, undo, messages, bytes } = &mut outbox.transaction;
+    *is_open = false;
+    if undo.is_empty() {
+        return;
     }
+    let mut rest = &bytes[..];
+    for (session, length) in messages.drain(..) {
+        let _ = cluster.send(session, rest.split_off(..length).unwrap_or_default());
+    }
+    bytes.clear();
+    undo.clear();
+}
 
-    pub fn undo(&mut self) {
-        for undo in std::mem::take(&mut self.transaction).undo.into_iter().rev() {
-            self.is_fill_outdated = true;
-            match undo {
-                Undo::Truncate(id, end) => _ = self.queues.get_mut(&id).map(|it| it.truncate(end)),
-                Undo::Replace(id, Some(queue)) => _ = self.queues.insert(id, *queue),
-                Undo::Replace(id, None) => _ = self.queues.remove(&id),
-                Undo::LastRemoved(number) => self.last_removed_number = number,
-            }
+/// Returns to the state at [`begin`].
+pub fn undo(outbox: &mut Outbox) {
+    for undo in std::mem::take(&mut outbox.transaction).undo.into_iter().rev() {
+        outbox.is_fill_outdated = true;
+        match undo {
+            Undo::Truncate(id, end) => _ = outbox.queues.get_mut(&id).map(|it| it.truncate(end)),
+            Undo::Replace(id, Some(queue)) => _ = outbox.queues.insert(id, *queue),
+            Undo::Replace(id, None) => _ = outbox.queues.remove(&id),
+            Undo::LastRemoved(number) => outbox.last_removed_number = number,
         }
     }
 }

@@ -115,7 +115,7 @@ impl ClusteredService for ShopService {
     }
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
-        cluster.set_feed_file_length(FILE_LENGTH);
+        cluster_service::library::set_feed_file_length(cluster, FILE_LENGTH);
         self.typed.on_start(cluster);
         if self.has_snapshot {
             let mark = self.mark();
@@ -175,9 +175,7 @@ impl ClusteredService for ShopService {
             let after = self.mark();
             lock(&self.oracle).on_shop_switched(self.node, before, after);
         }
-        if Signal::of(timer.0).is_some() {
-            self.report();
-        }
+        self.report();
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {

@@ -336,7 +336,7 @@ impl<A: Address> Shop<A> {
         self.steps += 1;
         self.history = StateHasher::new().hash(before.digest).hash(command.unwrap_or(0)).finish();
         // Members that drew other values would differ, also after an undo or a restart.
-        self.history ^= context.try_random_bytes().map_or(0, u64::from_le_bytes);
+        self.history ^= typed::try_random_bytes(context).map_or(0, u64::from_le_bytes);
         self.history = journal::enter(&mut self.journal, self.steps, self.history);
         self.recent.resize(self.steps as usize % 80, self.history);
         self.drawn.insert(self.history as u8 % 16, self.steps);

@@ -59,7 +59,7 @@ fn clients_may_send_batches_only_if_the_services_accept_them() {
     {
         let mut fixture = cluster(9, 3, settings);
         fixture.echo(b"hello");
-        assert_eq!(fixture.connect().allows_batches(), expected, "{settings}");
+        assert_eq!(cluster_client::allows_batches(&fixture.connect()), expected, "{settings}");
     }
 }
 
@@ -72,7 +72,7 @@ fn answers_are_joined_only_for_a_client_that_reads_them_and_keep_their_order() {
         fixture.echo(b"hello");
         let (mut client, mut kinds) = (fixture.connect(), String::new());
         let mut numbered = Numbered::new(77, 8, Nanos::from_secs(1));
-        numbered.allow_batches(true);
+        cluster_client::numbered::allow_batches(&mut numbered, true);
         (0..3).for_each(|_| assert!(numbered.submit(b"do").is_ok()));
         for _ in 0..500 {
             let now = fixture.step();
@@ -85,7 +85,7 @@ fn answers_are_joined_only_for_a_client_that_reads_them_and_keep_their_order() {
                     return kinds.push(if payload == b"a report" { 'r' } else { 's' });
                 };
                 for (header, payload) in joined {
-                    numbered.on_marked(header, payload);
+                    cluster_client::numbered::on_marked(&mut numbered, header, payload);
                     kinds.push('j');
                 }
             });

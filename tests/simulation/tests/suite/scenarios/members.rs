@@ -91,11 +91,11 @@ fn a_client_that_listed_the_only_member_sends_its_first_queries_to_the_added_one
     config.ingress_endpoints = config.ingress_endpoints.split(',').next().unwrap().to_string();
     let (transport, none) = (script.transport(), || Box::new(FixedCredentials(Vec::new())));
     let client = ClusterClient::connect(config.clone(), none(), transport, script.now());
-    script.run_client(&mut client.sharing(&announced), 500);
+    script.run_client(&mut cluster_client::sharing_endpoints(client, &announced), 500);
     grow_to_three(&mut script);
     let (transport, options) = (script.transport(), QueryOptions::new(1));
     let reader = QueryClient::connect(&config, options, none(), transport, script.now());
-    let mut reader = reader.unwrap().sharing(&announced);
+    let mut reader = cluster_client::queries_sharing_endpoints(reader.unwrap(), &announced);
     script.query(&mut reader, b"count").unwrap();
     script.kill(0);
     script.query(&mut reader, b"count").unwrap();
