@@ -79,7 +79,7 @@ impl<S: Service> Simulation<Typed<S>> {
         self.setup.end_checks.push(Arc::new(move |_, history| {
             for it in history.log.iter().flat_map(|entry| &entry.queries) {
                 if let (Ok(query), Ok(answer)) =
-                    (typed::decode(&it.message), typed::decode(&it.answer))
+                    (typed::decode_data(&it.message), typed::decode_data(&it.answer))
                 {
                     check(&String::from_utf8_lossy(&it.principal), query, answer);
                 }
@@ -205,5 +205,6 @@ fn encoded_as((principal, value): (impl AsRef<str>, impl Data)) -> Vec<u8> {
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {
-    typed::decode(bytes).expect("the value can be decoded")
+    // The runner has these decoders already.
+    typed::decode_data(bytes).expect("the value can be decoded")
 }

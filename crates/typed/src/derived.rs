@@ -28,7 +28,7 @@ pub struct Any<T>(PhantomData<T>);
 #[allow(missing_docs)]
 impl<T: Deserialize<'static>> Any<T> {
     pub fn parse(input: Input<'_>) -> Read<T> {
-        input.parse()
+        input.parse_trusted()
     }
 }
 

@@ -229,6 +229,16 @@ impl<S: ClusteredService> TestCluster<S> {
 
     /// Calls the service, unless it has failed.
     fn call(&mut self, call: impl FnOnce(&mut S, &mut Cluster<'_>)) {
+        let mut call = Some(call);
+        self.call_once(&mut |service, cluster| {
+            if let Some(call) = call.take() {
+                call(service, cluster);
+            }
+        });
+    }
+
+    /// Not generic over the call, so that it is compiled once for each service.
+    fn call_once(&mut self, call: &mut dyn FnMut(&mut S, &mut Cluster<'_>)) {
         if self.failure.is_some() {
             return;
         }

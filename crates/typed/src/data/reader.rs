@@ -10,6 +10,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use rmp_serde::decode::{Deserializer, Error, ReadRefReader};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json_lenient::de::{Read as JsonSource, SliceRead};
 use serde_json_lenient::{Deserializer as JsonReader, Error as JsonError};
@@ -39,6 +40,10 @@ pub struct Fault {
 impl Fault {
     pub(crate) fn new(text: impl ToString) -> Self {
         Self { path: Vec::new(), text: text.to_string(), is_final: false }
+    }
+
+    fn missing(name: &str) -> Self {
+        Self::new(format!("missing field `{name}`"))
     }
 
     fn within(mut self, name: &'static str) -> Self {
@@ -111,14 +116,27 @@ impl<'a> Input<'a> {
         Self { source: Source::Packed(bytes), depth: 0, notes, form }
     }
 
-    /// Reads a value whose structure is not known.
-    pub fn parse<T: Deserialize<'static>>(self) -> Read<T> {
+    /// Reads a value whose structure is not known. Its first decoders are those that messages and
+    /// snapshots need anyway, because each further one is compiled for all parts of `T`.
+    pub fn parse<T: DeserializeOwned>(self) -> Read<T> {
+        if self.form == Form::Json {
+            return read_whole(JsonReader::from_slice(&self.text()?), |it| T::deserialize(it));
+        }
+        let bytes = self.bytes();
+        rmp_serde::from_slice(&bytes).or_else(|error| {
+            // In a flattened variant with several fields, serde writes the form for text.
+            let mut reader = Deserializer::from_read_ref(&*bytes).with_human_readable();
+            T::deserialize(&mut reader).map_err(|_| Fault::new(error))
+        })
+    }
+
+    /// The same for a trusted field, which may be a `&'static str`.
+    pub(crate) fn parse_trusted<T: Deserialize<'static>>(self) -> Read<T> {
         if self.form == Form::Json {
             return read_whole(JsonReader::from_reader(&*self.text()?), |it| T::deserialize(it));
         }
         let bytes = self.bytes();
         T::deserialize(&mut Deserializer::new(&*bytes)).or_else(|error| {
-            // In a flattened variant with several fields, serde writes the form for text.
             let mut reader = Deserializer::new(&*bytes).with_human_readable();
             T::deserialize(&mut reader).map_err(|_| Fault::new(error))
         })
@@ -193,10 +211,26 @@ impl<'a> Input<'a> {
     }
 
     fn tagged<T>(self, tagging: Tagging, variants: &[Variant<T>]) -> Read<T> {
+        let mut value = None;
+        let names_of = |index: usize| variants[index].names;
+        self.read_tagged(tagging, (variants.len(), &names_of), &mut |index, content| {
+            value = Some((variants[index].read)(content)?);
+            Ok(())
+        })?;
+        Ok(value.expect("the variant has been read"))
+    }
+
+    /// Finds the variant among so many, and lets `read` have its index and its content.
+    fn read_tagged(
+        self,
+        tagging: Tagging,
+        (count, names_of): (usize, &dyn Fn(usize) -> &'static [&'static str]),
+        read: &mut dyn FnMut(usize, Input<'_>) -> Read<()>,
+    ) -> Read<()> {
         let find = |name| {
             let name = pack::text(name)?;
-            let written = variants.iter().find(|it| it.names.first() == Some(&name));
-            written.or_else(|| variants.iter().find(|it| it.names.contains(&name)))
+            let written = (0..count).find(|it| names_of(*it).first() == Some(&name));
+            written.or_else(|| (0..count).find(|it| names_of(*it).contains(&name)))
         };
         let mut entries;
         let (name, content) = match (tagging, self.source) {
@@ -221,9 +255,10 @@ impl<'a> Input<'a> {
         };
         let name = name.ok_or_else(|| Fault::new("the name of the variant is missing"))?;
         let unknown = || Fault::new(format!("no variant `{}`", pack::text(name).unwrap_or("")));
-        let variant = find(name).ok_or_else(unknown)?;
+        let index = find(name).ok_or_else(unknown)?;
         self.note(Note::kept(name));
-        self.part(content).and_then(variant.read).map_err(|it| it.within(variant.names[0]))
+        let result = self.part(content).and_then(|it| read(index, it));
+        result.map_err(|it| it.within(names_of(index)[0]))
     }
 
     pub(crate) fn option<T: Data>(self) -> Read<Option<T>> {
@@ -348,7 +383,7 @@ pub struct Fields<'a> {
     entries: Vec<Entry<'a>>,
 }
 
-impl Fields<'_> {
+impl<'a> Fields<'a> {
     /// Reads a field. `default` gives the value of a missing one, and `is_skipped` says whether a
     /// value is left out when it is written.
     pub fn take<T>(
@@ -358,6 +393,24 @@ impl Fields<'_> {
         default: fn() -> Option<T>,
         is_skipped: fn(&T) -> bool,
     ) -> Read<T> {
+        let (name, bytes, input) = self.locate(key)?;
+        let Some(bytes) = bytes else {
+            return match default() {
+                Some(value) => Ok(value),
+                None => read(input).map_err(|_| Fault::missing(name)),
+            };
+        };
+        match read(input) {
+            Ok(value) => {
+                self.note_field(bytes, is_skipped(&value));
+                Ok(value)
+            }
+            Err(fault) => Err(fault.within(name)),
+        }
+    }
+
+    /// Takes the name and the bytes of a field. The input of a missing one is null.
+    fn locate(&mut self, key: Key) -> Read<(&'static str, Option<&'a [u8]>, Input<'a>)> {
         let (name, bytes) = match key {
             Key::Next(index) => (index, self.entries.pop().map(|it| it.1)),
             Key::Named(names) | Key::NamedLast(names) => {
@@ -370,20 +423,20 @@ impl Fields<'_> {
                 (names[0], bytes)
             }
         };
-        let Some(bytes) = bytes else {
-            let form = if self.input.form == Form::Stored { Form::Stored } else { Form::Missing };
-            let null = Input { form, ..self.input.part(Source::Packed(NULL))? };
-            let value = default().or_else(|| read(null).ok());
-            return value.ok_or_else(|| Fault::new(format!("missing field `{name}`")));
-        };
-        let value = read(self.input.part(Source::Packed(bytes))?).map_err(|it| it.within(name))?;
+        let mut input = self.input.part(Source::Packed(bytes.unwrap_or(NULL)))?;
+        if bytes.is_none() && input.form != Form::Stored {
+            input.form = Form::Missing;
+        }
+        Ok((name, bytes, input))
+    }
+
+    fn note_field(&self, bytes: &[u8], is_skipped: bool) {
         if matches!(self.input.source, Source::Rest(_)) {
             self.input.note(Note::taken(bytes));
         }
-        if is_skipped(&value) {
+        if is_skipped {
             self.input.note(Note::kept(bytes));
         }
-        Ok(value)
     }
 
     /// Reads a flattened field, after all named ones. What it reads, and the keys in what `encode`

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use serde::Serialize;
 
 use super::hash::try_hash_of;
-use super::loss::Comparison;
 use super::loss::Unfit;
+use super::loss::{Comparison, Note};
 use super::pack;
 use super::reader::{Form, Input};
 use crate::data::Data;
@@ -70,11 +70,8 @@ impl<'a> Cursor<'a> {
                 (Err(fault), Some(value)) if !fault.is_final => (value, Vec::new()),
                 (Err(fault), _) => return Err(Unfit::new(fault.into_text())),
             };
-        let bytes = encoded(&value).map_err(Unfit::new)?;
-        if bytes == stored {
-            return Ok(value);
-        }
-        Comparison::of(stored, &bytes, &notes, dropped).first.map_or(Ok(value), Err)
+        check_loss(stored, encoded(&value), &notes, dropped)?;
+        Ok(value)
     }
 
     /// Reads the next value as a restore would, and returns it if it is the same as `written`.
@@ -86,6 +83,19 @@ impl<'a> Cursor<'a> {
         Err("it would be read back as another value, because its encoding leaves something out, \
              such as the variant of an untagged enum, or `Some` around `None`"
             .into())
+    }
+}
+
+/// Compares stored bytes with the encoding of the value that was read from them.
+fn check_loss(
+    stored: &[u8],
+    read: Result<Vec<u8>, String>,
+    notes: &[Note],
+    dropped: &[&str],
+) -> Result<(), Unfit> {
+    match read.map_err(Unfit::new)? {
+        bytes if bytes == stored => Ok(()),
+        bytes => Comparison::of(stored, &bytes, notes, dropped).first.map_or(Ok(()), Err),
     }
 }
 

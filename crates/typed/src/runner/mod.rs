@@ -145,27 +145,13 @@ impl<S: Service> ClusteredService for Typed<S> {
         session: Option<ClusterSessionId>,
         message: &[u8],
     ) {
-        session.into_iter().for_each(|session| self.runner.on_message(cluster, session, message));
+        if let Some(session) = session {
+            self.runner.on_message(cluster, session, message);
+        }
     }
 
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
-        let start = answer.len();
-        let Runner { service, head, .. } = &self.runner;
-        let decoding = (head.is_activated(), head.choices.is_some());
-        if !self.runner.admits(|| query.principal()) {
-            Refusal::Forbidden.write(answer, start);
-        } else if self.runner.is_about_timers(query.message(), || query.principal()) {
-            self.runner.list_failed_timers(answer);
-        } else if query.message() == KEY_WAIT {
-            let wait = key_wait(&self.runner.answers, query.principal());
-            answer.extend(wait.as_millis().to_string().bytes());
-        } else if query.message() == crate::codec::DESCRIBE_TYPES {
-            answer.extend(service.types(self.runner.options.event_codec).bytes());
-        } else if let Some(text) = service.explanation(query.message(), head.is_activated()) {
-            answer.extend(text.bytes());
-        } else if let Err(it) = service.on_query(query, decoding, answer) {
-            it.write(answer, start);
-        }
+        self.runner.on_query(query, answer);
         Ok(())
     }
 
@@ -181,16 +167,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn do_background_work(&mut self, cluster: &mut Cluster<'_>, now: Now) -> Work {
-        if self.runner.sizes_due.is_none_or(|due| now.mono >= due) {
-            self.runner.sizes_due = Some(now.mono + SIZES_INTERVAL);
-            let fields = self.runner.fields().into_iter();
-            set_table_sizes(
-                cluster,
-                fields.filter_map(|(name, it)| Some((name, it.table_size()?))),
-            );
-            set_counter(cluster, QUOTA_FILL, self.runner.quota_fill_percent());
-            self.runner.age_copies();
-        }
+        self.runner.publish_sizes(cluster, now.mono);
         Work::NONE
     }
 
@@ -208,12 +185,7 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
-        let result = self.runner.open_maps().and_then(|()| self.runner.check_pause());
-        match result.and_then(|()| self.runner.check_receivers()) {
-            Ok(()) => self.runner.service.rebuild(),
-            Err(cause) => cluster.fail(cause),
-        }
-        self.runner.show_failed_timers(cluster);
+        self.runner.on_start(cluster);
     }
 
     fn state_hash(&self) -> Option<u64> {
@@ -252,12 +224,21 @@ impl<S: Service> ClusteredService for Typed<S> {
 
 impl Runner {
     fn new<S: Service>() -> Self {
-        let service = Box::new(S::default());
+        let (service, names) = (Box::new(S::default()), (S::BUILD, std::any::type_name::<S>()));
+        Self::of_versions(Self::new::<S>, service, versions_of::<S>(), names)
+    }
+
+    fn of_versions(
+        new: fn() -> Self,
+        service: Box<dyn Rules>,
+        versions: Vec<Version>,
+        (build_name, type_name): (Option<&'static str>, &'static str),
+    ) -> Self {
         let mut this = Self {
-            new: Self::new::<S>,
-            build_name: S::BUILD,
-            type_name: std::any::type_name::<S>(),
-            versions: versions_of::<S>(),
+            new,
+            build_name,
+            type_name,
+            versions,
             constants: Options::default(),
             service,
             tables: Vec::new(),
@@ -290,6 +271,48 @@ impl Runner {
         };
         this.apply_limits();
         this
+    }
+
+    fn on_start(&mut self, cluster: &mut Cluster<'_>) {
+        let result = self.open_maps().and_then(|()| self.check_pause());
+        match result.and_then(|()| self.check_receivers()) {
+            Ok(()) => self.service.rebuild(),
+            Err(cause) => cluster.fail(cause),
+        }
+        self.show_failed_timers(cluster);
+    }
+
+    fn on_query(&self, query: &Query<'_>, answer: &mut Vec<u8>) {
+        let start = answer.len();
+        let Self { service, head, .. } = self;
+        let decoding = (head.is_activated(), head.choices.is_some());
+        if !self.admits(|| query.principal()) {
+            Refusal::Forbidden.write(answer, start);
+        } else if self.is_about_timers(query.message(), || query.principal()) {
+            self.list_failed_timers(answer);
+        } else if query.message() == KEY_WAIT {
+            let wait = key_wait(&self.answers, query.principal());
+            answer.extend(wait.as_millis().to_string().bytes());
+        } else if query.message() == crate::codec::DESCRIBE_TYPES {
+            answer.extend(service.types(self.options.event_codec).bytes());
+        } else if let Some(text) = service.explanation(query.message(), head.is_activated()) {
+            answer.extend(text.bytes());
+        } else if let Err(it) = service.on_query(query, decoding, answer) {
+            it.write(answer, start);
+        }
+    }
+
+    fn publish_sizes(&mut self, cluster: &mut Cluster<'_>, now: Nanos) {
+        if self.sizes_due.is_none_or(|due| now >= due) {
+            self.sizes_due = Some(now + SIZES_INTERVAL);
+            let fields = self.fields().into_iter();
+            set_table_sizes(
+                cluster,
+                fields.filter_map(|(name, it)| Some((name, it.table_size()?))),
+            );
+            set_counter(cluster, QUOTA_FILL, self.quota_fill_percent());
+            self.age_copies();
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use crate::codec::{Codec, EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal, explain, text
 use crate::context::options::Options;
 use crate::context::{Context, QueryContext, Scope};
 use crate::data::Data as _;
-use crate::data::schema::Types;
+use crate::data::schema::{Schema, Types};
 use crate::service::{Service, ask_may_receive};
 use crate::state::{Saved, Stored};
 
@@ -99,14 +99,13 @@ impl<S: Service> Rules for S {
 
     fn types(&self, event_codec: Codec) -> String {
         let types = &mut Types::default();
-        let all = json!({
-            "command": S::Command::json_schema_of_type(types),
-            "query": S::Query::json_schema_of_type(types),
-            "answer": S::Answer::json_schema_of_type(types),
-            "event": (event_codec == Codec::Json).then(|| S::json_schema_of_events(types)),
-            "schemas": types.schemas,
-        });
-        all.to_string()
+        let messages = [
+            S::Command::json_schema_of_type(types),
+            S::Query::json_schema_of_type(types),
+            S::Answer::json_schema_of_type(types),
+        ];
+        let event = if event_codec == Codec::Json { S::json_schema_of_events(types) } else { None };
+        describe_types(messages, event, types)
     }
 
     fn admits(&self, principal: &str, recipient: i64) -> Option<bool> {
@@ -131,11 +130,11 @@ impl<S: Service> Rules for S {
     }
 
     fn failed_timer_count(&self) -> usize {
-        S::FIELDS
-            .iter()
-            .filter_map(|it| (it.get)(self).as_timers())
-            .map(|it| it.failed_count())
-            .sum()
+        let mut count = 0;
+        for field in S::FIELDS {
+            count += (field.get)(self).as_timers().map_or(0, |it| it.failed_count());
+        }
+        count
     }
 
     fn fire(&mut self, field: usize, scope: Option<Scope<'_>>) {
@@ -241,4 +240,19 @@ impl<S: Service> Rules for S {
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String> {
         decode_data::<S::Answer>(bytes).map(|it| text(&it))
     }
+}
+
+fn describe_types(
+    [command, query, answer]: [Schema; 3],
+    event: Option<Schema>,
+    types: &Types,
+) -> String {
+    let all = json!({
+        "command": command,
+        "query": query,
+        "answer": answer,
+        "event": event,
+        "schemas": types.schemas,
+    });
+    all.to_string()
 }

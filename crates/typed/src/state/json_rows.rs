@@ -37,8 +37,8 @@ impl<'a> JsonRows<'a> {
     }
 
     pub(super) fn add_record<K: Data, V: Data>(&mut self, record: &[u8]) -> Result<(), String> {
-        let add = |key: K, value: V| self.add(&key, &value).map_err(Unfit::new);
-        read_rows(record, &[], add).map_err(|it| it.text)
+        let mut add = |key: K, value: V| self.add(&key, &value).map_err(Unfit::new);
+        read_rows(record, &[], &mut add).map_err(|it| it.text)
     }
 }
 

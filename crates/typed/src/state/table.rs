@@ -196,27 +196,41 @@ impl<K: Data + Ord, V: Data, R: Rows<K, V>> Extend<(K, V)> for TableOf<K, V, R> 
     }
 }
 
+/// Reads by serde alone. Decoders for a list and for a pair would be compiled for each table.
 pub(crate) fn rows_of<K: Data, V: Data>(record: &[u8]) -> Result<Vec<(K, V)>, String> {
-    rmp_serde::from_slice(record).map_err(|error| error.to_string())
+    let pairs = split_rows(record).ok_or("expected the rows of a table")?;
+    let mut rows = Vec::with_capacity(pairs.len());
+    for (key, value) in pairs {
+        match (rmp_serde::from_slice(key), rmp_serde::from_slice(value)) {
+            (Ok(key), Ok(value)) => rows.push((key, value)),
+            (Err(error), _) | (_, Err(error)) => return Err(error.to_string()),
+        }
+    }
+    Ok(rows)
+}
+
+/// The bytes of the key and of the value of each row.
+fn split_rows(record: &[u8]) -> Option<Vec<pack::Entry<'_>>> {
+    let (Head::Array(count), mut rest) = pack::head(record)? else { return None };
+    let row = |_| {
+        rest = rest.strip_prefix(&[PAIR])?;
+        pack::take(&mut rest).zip(pack::take(&mut rest))
+    };
+    (0..count).map(row).collect()
 }
 
 /// Passes each row of a record to `add`.
 pub(super) fn read_rows<K: Data, V: Data>(
     record: &[u8],
     dropped: &[&str],
-    mut add: impl FnMut(K, V) -> Result<(), Unfit>,
+    add: &mut dyn FnMut(K, V) -> Result<(), Unfit>,
 ) -> Result<(), Unfit> {
     let (count, mut cursor) = open(record)?;
     // The paths are those of the values.
     let dropped_of_keys: &[&str] = if dropped.contains(&"") { &[""] } else { &[] };
     for _ in 0..count {
         let bytes = enter_row(&mut cursor)?;
-        let key = cursor.read(dropped_of_keys).map_err(|Unfit { path, text }| {
-            let key = rmp_serde::from_slice::<serde_json::Value>(bytes);
-            let text = format!("the key does not fit: {text}");
-            let text = key.map_or_else(|_| text.clone(), |key| in_row(&key, &text));
-            Unfit { path: path.map(|_| String::new()), text }
-        })?;
+        let key = cursor.read(dropped_of_keys).map_err(|it| unfit_key(bytes, it))?;
         let value = cursor.read(dropped);
         let value = value.map_err(|it| Unfit { text: in_row(&key, &it.text), ..it })?;
         add(key, value)?;
@@ -224,13 +238,21 @@ pub(super) fn read_rows<K: Data, V: Data>(
     Ok(())
 }
 
+/// `bytes` begin with the key.
+fn unfit_key(bytes: &[u8], Unfit { path, text }: Unfit) -> Unfit {
+    let key = rmp_serde::from_slice::<serde_json::Value>(bytes);
+    let text = format!("the key does not fit: {text}");
+    let text = key.map_or_else(|_| text.clone(), |key| in_row(&key, &text));
+    Unfit { path: path.map(|_| String::new()), text }
+}
+
 pub(super) fn describe_rows<K: Data, V: Data>(record: &[u8]) -> Option<Vec<String>> {
     let mut lines = Vec::new();
-    let add = |key: K, value: V| {
+    let mut add = |key: K, value: V| {
         lines.push(format!("[{}] = {}", text(&key), text(&value)));
         Ok(())
     };
-    read_rows(record, &[""], add).ok().map(|()| lines)
+    read_rows(record, &[""], &mut add).ok().map(|()| lines)
 }
 
 /// The number of rows of a record, and a cursor at the first.
@@ -331,7 +353,7 @@ impl<K: Data + Ord, V: Data, R: Rows<K, V>> Stored for TableOf<K, V, R> {
         let first = cursor.rest.get(1..).and_then(|mut it| self.find(pack::take(&mut it)?));
         let mut rows = self.rows.rows_from(Bound::Included(first.ok_or(foreign)?));
         // Rows that serde reads as the same encode to the record again, so a restore takes them.
-        if let Ok(read) = rmp_serde::from_slice::<Vec<(K, V)>>(record) {
+        if let Ok(read) = rows_of::<K, V>(record) {
             let is_same_row = |((key, value), read): &((&K, &V), &(K, V))| {
                 read.0.cmp(key).is_eq() && is_same(*key, &read.0) && is_same(*value, &read.1)
             };
@@ -351,7 +373,7 @@ impl<K: Data + Ord, V: Data, R: Rows<K, V>> Stored for TableOf<K, V, R> {
         if is_first {
             self.clear();
         }
-        read_rows(record, dropped, |key, value| self.add_stored(key, value))
+        read_rows(record, dropped, &mut |key, value| self.add_stored(key, value))
     }
 
     fn restore_unchecked(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {

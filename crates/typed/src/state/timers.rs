@@ -175,7 +175,7 @@ impl<K: Data + Ord + Clone> Stored for Timers<K> {
         if is_first {
             *self = Self::default();
         }
-        read_rows(record, dropped, |key: K, deadline| {
+        read_rows(record, dropped, &mut |key: K, deadline| {
             self.deadlines.0.add_stored(key.clone(), deadline)?;
             self.index.insert(key, deadline);
             Ok(())

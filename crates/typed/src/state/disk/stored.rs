@@ -122,7 +122,7 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> Stored for DiskTable<K, V, I
         if is_first {
             self.clear();
         }
-        read_rows(record, dropped, |key, value| match self.set(&key, &value) {
+        read_rows(record, dropped, &mut |key, value| match self.set(&key, &value) {
             Ok(None) => Ok(()),
             Ok(Some(_)) => Err(Unfit::new(in_row(&key, "two rows get this key"))),
             Err(rejection) => Err(Unfit::new(rejection.explain(&key))),

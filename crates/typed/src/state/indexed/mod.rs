@@ -295,7 +295,7 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> Stored for IndexedTable<K
         if is_first {
             self.clear();
         }
-        read_rows(record, dropped, |key, value| self.add_stored(key, value))
+        read_rows(record, dropped, &mut |key, value| self.add_stored(key, value))
     }
 
     fn restore_unchecked(&mut self, record: &[u8], is_first: bool) -> Result<(), String> {

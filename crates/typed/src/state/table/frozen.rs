@@ -1,6 +1,8 @@
 //! [`Frozen`]: lets a table write the rows that it had at one moment, while it goes on changing.
 
+use std::any::Any;
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::ops::Bound;
 
 use super::{ARRAY, PAIR, RECORD_LENGTH, Rows, TableOf, check_key, in_row};
@@ -24,8 +26,10 @@ pub(super) struct Frozen<K, V> {
     reader: u64,
     /// The last key that is written.
     written: Option<K>,
-    /// What later keys had before their first change.
-    earlier: BTreeMap<K, Option<V>>,
+    /// The `V` that later keys had before their first change. Without that type, all tables with
+    /// the same keys share the code of this map.
+    earlier: BTreeMap<K, Option<Box<dyn Any + Send>>>,
+    values: PhantomData<V>,
 }
 
 impl<K: Data + Ord, V: Data> Frozen<K, V> {
@@ -33,7 +37,10 @@ impl<K: Data + Ord, V: Data> Frozen<K, V> {
     #[cold]
     pub(super) fn note(&mut self, key: &K, value: Option<&V>) -> Option<()> {
         if Some(key) > self.written.as_ref() && !self.earlier.contains_key(key) {
-            let value = value.map_or(Some(None), |it| V::copy_of_value(it).map(Some))?;
+            let value = match value {
+                Some(it) => Some(Box::new(V::copy_of_value(it)?) as Box<dyn Any + Send>),
+                None => None,
+            };
             self.earlier.insert(K::copy_of_value(key)?, value);
         }
         Some(())
@@ -50,7 +57,8 @@ impl<K: Data + Ord, V: Data> Frozen<K, V> {
             let present = rows.next_if(|(key, _)| changed.as_ref().is_none_or(|it| it.0 >= **key));
             let (key, value) = match (&changed, present) {
                 (Some((_, None)), _) => continue,
-                (Some((key, Some(value))), _) | (None, Some((key, value))) => (key, value),
+                (Some((key, Some(it))), _) => (key, it.downcast_ref().expect("note has put a V")),
+                (None, Some(row)) => row,
                 (None, None) => break,
             };
             record.push(PAIR);
@@ -71,7 +79,8 @@ impl<K: Data + Ord, V: Data, R: Rows<K, V>> AnyTable for TableOf<K, V, R> {
     fn set_frozen(&mut self, reader: u64, is_frozen: bool) {
         if let Some(journal) = &mut self.journal {
             journal.frozen.retain(|it| it.reader != reader);
-            let new = || Frozen { reader, written: None, earlier: BTreeMap::new() };
+            let new =
+                || Frozen { reader, written: None, earlier: BTreeMap::new(), values: PhantomData };
             journal.frozen.extend(is_frozen.then(new));
         }
     }

@@ -3,6 +3,7 @@
 //! A handler can also drop, move or consume a whole table. So each field of the state has a *home*
 //! outside the state, to which its table goes in place of being freed.
 
+use std::cmp::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::frozen::Frozen;
@@ -58,11 +59,22 @@ impl<K: Data + Ord, V: Data, R: Default> Journal<K, V, R> {
     /// Keeps the oldest value of each key, so that many changes of a long row need little memory.
     #[cold]
     fn compact(&mut self) {
-        self.rows.sort_by(|one, other| one.0.cmp(&other.0));
-        self.rows.dedup_by(|later, earlier| later.0.cmp(&earlier.0).is_eq());
+        let compare = |one: usize, other: usize| self.rows[one].0.cmp(&self.rows[other].0);
+        let mut are_first = find_first(self.rows.len(), &compare).into_iter();
+        self.rows.retain(|_| are_first.next() == Some(true));
         let length: usize = self.rows.iter().map(|(_, value)| heap_length(value)).sum();
         self.room = length.max(COMPACTION_LENGTH_MIN);
     }
+}
+
+/// For each of `count` items, whether no equal one precedes it. It takes indexes, so that the sort
+/// is compiled once and not for each table.
+fn find_first(count: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<bool> {
+    let (mut indexes, mut are_first) = (Vec::from_iter(0..count), vec![false; count]);
+    indexes.sort_by(|one, other| compare(*one, *other));
+    indexes.dedup_by(|later, earlier| compare(*later, *earlier).is_eq());
+    indexes.into_iter().for_each(|index| are_first[index] = true);
+    are_first
 }
 
 impl<K: Data + Ord, V: Data, R: Rows<K, V>> TableOf<K, V, R> {
@@ -144,5 +156,15 @@ impl<K, V, R: Default> Drop for TableOf<K, V, R> {
         if let Some(home) = self.journal.as_ref().and_then(|it| it.home.upgrade()) {
             *home.lock().unwrap_or_else(PoisonError::into_inner) = Some(std::mem::take(self));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_oldest_note_of_each_key_is_kept() {
+        let keys = [3, 1, 3, 2, 1];
+        let are_first = super::find_first(5, &|one, other| keys[one].cmp(&keys[other]));
+        assert_eq!(are_first, [true, true, false, true, false]);
     }
 }

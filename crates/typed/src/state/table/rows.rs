@@ -93,6 +93,11 @@ impl<K: Data + Ord, V: Data> Rows<K, V> for BTreeMap<K, V> {
     }
 
     fn copy_rows(&self) -> Option<Self> {
-        Data::copy_of_value(self)
+        // `collect` would compile a sort and a second builder of trees for each table.
+        let mut copy = Self::new();
+        for (key, value) in self {
+            copy.insert(K::copy_of_value(key)?, V::copy_of_value(value)?);
+        }
+        Some(copy)
     }
 }
