@@ -307,7 +307,7 @@ impl ClusterClient {
     /// The id of the session, if the leader has said that clients may name it to the service: see
     /// [`Numbered::attach_to`](crate::numbered::Numbered::attach_to).
     #[must_use]
-    pub fn attachable_session_id(&self) -> Option<i64> {
+    pub(crate) fn attachable_session_id(&self) -> Option<i64> {
         self.open_session().filter(|session| session.is_attachable).map(Session::id)
     }
 

@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// The ingress endpoint of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberEndpoint {
+pub(crate) struct MemberEndpoint {
     /// Id of the member.
-    pub member_id: i32,
+    pub(crate) member_id: i32,
     /// Address of the member, as `host:port`.
-    pub endpoint: String,
+    pub(crate) endpoint: String,
 }
 
 /// Why a list of endpoints is invalid.
@@ -24,7 +24,7 @@ pub struct EndpointsError {
 /// # Errors
 /// A part has no valid id, no endpoint, or an endpoint with `|`. Host and port are checked only by
 /// the driver.
-pub fn parse_endpoints(text: &str) -> Result<Vec<MemberEndpoint>, EndpointsError> {
+pub(crate) fn parse_endpoints(text: &str) -> Result<Vec<MemberEndpoint>, EndpointsError> {
     text.split(',').filter(|part| !part.is_empty()).map(parse_one).collect()
 }
 

@@ -46,7 +46,7 @@ pub use config::Config;
 pub use connect::ASK_INTERVAL;
 pub use credentials::{Credentials, FixedCredentials, NoCredentials};
 pub use egress::EgressEvent;
-pub use endpoints::{AnnouncedEndpoints, EndpointsError, MemberEndpoint, parse_endpoints};
+pub use endpoints::{AnnouncedEndpoints, EndpointsError};
 pub use error::{OfferError, SessionError};
 pub use exactly_once::{ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyOnceOptions};
 pub use feed::{FeedError, FeedEvent, FeedPlace, event_with, place_at};

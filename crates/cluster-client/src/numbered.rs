@@ -199,7 +199,7 @@ impl Numbered {
     /// later ones with [`Earlier::executed`]. That is why [`Numbered::epoch`] returns 0 from then
     /// on. Do not call this method once a program has stored an epoch other than 0: the next
     /// process would compare the wrong numbers.
-    pub fn discard_longer_than(&mut self, max: usize) -> Option<(i64, usize)> {
+    pub(crate) fn discard_longer_than(&mut self, max: usize) -> Option<(i64, usize)> {
         let length = |entry: &WindowEntry| entry.message.len() - MARKED_HEADER_LENGTH;
         let is_too_long = |entry: &WindowEntry| entry.sent_at == Nanos::MAX && length(entry) > max;
         let index = self.entries.iter().position(is_too_long)?;
@@ -268,7 +268,7 @@ impl Numbered {
 
     /// Whether a message, or the request for an epoch, still has to be sent to the current leader.
     #[must_use]
-    pub fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         let has_unsent_request = matches!(self.stage, Stage::Opening { requested_at: None, .. });
         has_unsent_request
             || self.due_attachment().is_some()

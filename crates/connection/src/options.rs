@@ -192,15 +192,17 @@ impl ConnectOptions {
     /// # Errors
     /// There is no such option, or the text is not a value for it.
     pub fn set(self, option: &str, text: &str) -> Result<Self, ConnectionError> {
-        self.parse_option(option, text).map_err(|rule| {
-            // A misspelled option may have the secret as its value.
-            let shown = if rule.starts_with("unknown option") { "..." } else { text };
-            invalid(option, shown, &rule)
-        })
+        let rule = "unknown option, expected numbered, secret, secret_file, key_file, encryption, \
+                    connect_timeout, timeout, window, base_port, local_address, term_length, \
+                    driver, name, recipient, reports_after, auto_acknowledge or read_only";
+        let options = self.parse_option(option, text).map_err(|it| invalid(option, text, &it))?;
+        // A misspelled option may have the secret as its value.
+        options.ok_or_else(|| invalid(option, "...", rule))
     }
 
-    fn parse_option(self, option: &str, text: &str) -> Result<Self, String> {
-        Ok(match option {
+    /// `None` if there is no such option.
+    fn parse_option(self, option: &str, text: &str) -> Result<Option<Self>, String> {
+        Ok(Some(match option {
             "numbered" => self.numbered(Setting::parse(text)?),
             "read_only" => self.read_only(Setting::parse(text)?),
             "secret" => self.secret(text),
@@ -220,14 +222,8 @@ impl ConnectOptions {
             "reports_after" => {
                 self.reports_after(text.parse::<ReportCursor>().map_err(|it| it.to_string())?)
             }
-            _ => {
-                return Err("unknown option, expected numbered, secret, secret_file, key_file, \
-                            encryption, connect_timeout, timeout, window, base_port, \
-                            local_address, term_length, driver, name, recipient, reports_after, \
-                            auto_acknowledge or read_only"
-                    .to_string());
-            }
-        })
+            _ => return Ok(None),
+        }))
     }
 
     /// Finds what no later attempt to connect would mend. Blocks to read the files.

@@ -8,7 +8,7 @@ impl Numbered {
     /// Sets the session that [`Numbered::poll_send`] names to the service after each
     /// [`Numbered::on_new_leader`]. Pass
     /// [`ClusterClient::attachable_session_id`](crate::ClusterClient::attachable_session_id).
-    pub const fn attach_to(&mut self, session_id: Option<i64>) {
+    pub(crate) const fn attach_to(&mut self, session_id: Option<i64>) {
         self.session_id = session_id;
     }
 

@@ -89,7 +89,7 @@ impl Gate {
     }
 
     /// The gate of a standby never opens, because no member waits for its vote.
-    pub const fn set_standby(&mut self, is_standby: bool) {
+    pub(crate) const fn set_standby(&mut self, is_standby: bool) {
         self.is_standby = is_standby;
     }
 
@@ -108,13 +108,13 @@ impl Gate {
 
     /// Whether more than [`Self::on_command`] has to precede the next event.
     #[must_use]
-    pub const fn needs_attention(&self) -> bool {
+    pub(crate) const fn needs_attention(&self) -> bool {
         !self.is_open() || self.awaits_marker || self.receipt.is_some()
     }
 
     /// Where the last event ends that may have changed the state.
     #[must_use]
-    pub fn last_event(&self) -> Position {
+    pub(crate) fn last_event(&self) -> Position {
         self.last_command.max(self.last_other)
     }
 
@@ -126,13 +126,13 @@ impl Gate {
 
     /// Up to which number the events of the feed may leave, and may be written to its files.
     #[must_use]
-    pub const fn released_event_count(&self) -> i64 {
+    pub(crate) const fn released_event_count(&self) -> i64 {
         if self.is_open() { i64::MAX } else { self.released_event_count }
     }
 
     /// Whether a snapshot may be taken now. It may be copied to all members, and replace the log.
     #[must_use]
-    pub fn allows_snapshot(&self) -> bool {
+    pub(crate) fn allows_snapshot(&self) -> bool {
         !self.is_active() || !self.has_hash || self.last_event() <= self.confirmed.0
     }
 
@@ -178,7 +178,7 @@ impl Gate {
 
     /// Whether the cluster has last answered with another build.
     #[must_use]
-    pub const fn is_new_build(&self) -> bool {
+    pub(crate) const fn is_new_build(&self) -> bool {
         self.last_build != self.build
     }
 
@@ -188,7 +188,7 @@ impl Gate {
     }
 
     /// A session has opened or closed.
-    pub const fn on_session_event(&mut self, position: Position) {
+    pub(crate) const fn on_session_event(&mut self, position: Position) {
         self.last_other = position;
     }
 

@@ -90,7 +90,7 @@ impl Requests {
 
     /// Removes and returns the error of the last message that was too long for
     /// [`Cluster::offer`](crate::Cluster::offer), for the error log.
-    pub const fn take_refused(&mut self) -> Option<MessageTooLong> {
+    pub(crate) const fn take_refused(&mut self) -> Option<MessageTooLong> {
         self.refused.take()
     }
 
