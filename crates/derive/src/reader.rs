@@ -1,4 +1,4 @@
-//! Generates `Data::read_stored_value`. The module `state::reader` of the crate `typed` says why.
+//! Generates `Data::read_stored_value`. The module `data::reader` of the crate `typed` says why.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
