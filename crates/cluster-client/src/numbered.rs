@@ -266,15 +266,6 @@ impl Numbered {
         self.entries.iter().take(self.sent_count).filter(|entry| !entry.answered).count()
     }
 
-    /// Whether a message, or the request for an epoch, still has to be sent to the current leader.
-    #[must_use]
-    pub(crate) fn has_unsent(&self) -> bool {
-        let has_unsent_request = matches!(self.stage, Stage::Opening { requested_at: None, .. });
-        has_unsent_request
-            || self.due_attachment().is_some()
-            || self.sent_count < self.entries.len()
-    }
-
     /// Called when the session was replaced or the leader has changed. [`Numbered::poll_send`] then
     /// sends all messages without answers again, in order.
     pub fn on_new_leader(&mut self) {
@@ -561,9 +552,9 @@ mod tests {
             room -= 1;
             room >= 0
         });
-        assert_eq!((sent_count, numbered.in_flight(), numbered.has_unsent()), (2, 2, true));
+        assert_eq!((sent_count, numbered.in_flight()), (2, 2));
         assert_eq!(sent(&mut numbered, 1), [(3, 0), (4, 0)]);
-        assert!(!numbered.has_unsent());
+        assert_eq!(sent(&mut numbered, 1), []);
     }
 
     #[test]

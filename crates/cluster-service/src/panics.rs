@@ -18,3 +18,15 @@ pub fn panic_text(panic: &(dyn Any + Send)) -> String {
         None => printable(text),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_of_a_panic_is_one_short_line() {
+        assert_eq!(panic_text(&"a\x1b[31m\nb"), r"a\u{1b}[31m\nb");
+        let long = panic_text(&"\u{e9}".repeat(1 << 20));
+        assert_eq!(long, "\u{e9}".repeat(PANIC_CHARACTERS_MAX) + "... (2097152 bytes)");
+    }
+}

@@ -56,7 +56,7 @@ impl Location {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse_endpoints;
+    use crate::endpoints::parse_endpoints;
 
     fn list(text: &str) -> Vec<MemberEndpoint> {
         parse_endpoints(text).unwrap()

@@ -13,9 +13,9 @@ use wire::cluster::retention::{RECORD_RATE_KEY, SNAPSHOT_OF_KEY};
 use wire::position::StreamId;
 use wire::uri::ChannelUri;
 
-use crate::archive::container_part::{self, LoadProgress};
-use crate::archive::playback::Playback;
-use crate::archive::progress_limit::ProgressLimit;
+use self::container_part::LoadProgress;
+use self::playback::Playback;
+use self::progress_limit::ProgressLimit;
 use crate::config::Config;
 use crate::host::Host;
 use crate::snapshot::pieces::Splitter;

@@ -224,15 +224,3 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         requests.push(&SecretReport { is_wanted: service.wants_secret() }, position);
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_text_of_a_panic_is_one_short_line() {
-        assert_eq!(panic_text(&"a\x1b[31m\nb"), r"a\u{1b}[31m\nb");
-        let long = panic_text(&"\u{e9}".repeat(1 << 20));
-        assert_eq!(long, "\u{e9}".repeat(PANIC_CHARACTERS_MAX) + "... (2097152 bytes)");
-    }
-}

@@ -5,8 +5,7 @@ use std::cell::RefCell;
 use serde::Serialize;
 
 use super::hash::try_hash_of;
-use super::loss::Unfit;
-use super::loss::{Comparison, Note};
+use super::loss::{Comparison, Note, Unfit};
 use super::pack;
 use super::reader::{Form, Input};
 use crate::data::Data;
