@@ -207,7 +207,7 @@ pub extern "C" fn coracle_last_error() -> *const c_char {
 }
 
 fn usable(connection: Option<&ClusterConnection>) -> Result<&ClusterConnection, ConnectionError> {
-    required(connection, "connection")?.check_process()
+    connection::check_process(required(connection, "connection")?)
 }
 
 /// A negative time is no limit.

@@ -11,11 +11,9 @@
 
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
 pub mod agent;
 mod blocking;
 mod calls;
-#[doc(hidden)]
 pub mod directory;
 mod error;
 mod exchange;
@@ -30,7 +28,6 @@ mod message_queue;
 mod options;
 mod pace;
 mod query;
-#[doc(hidden)]
 pub mod remote;
 mod reports;
 mod thread;
@@ -52,8 +49,8 @@ pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy
 pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
-pub use options::{ConnectOptions, DriverChoice};
-pub use query::PendingQuery;
+pub use options::{ConnectOptions, DriverChoice, check_options};
+pub use query::{PendingQuery, query_timeout_error};
 
 use mailbox::{Call, Mailbox};
 use thread::WorkerThread;
@@ -246,19 +243,6 @@ impl ClusterConnection {
         self.mailbox.report_cursor()
     }
 
-    /// For a client that cannot hand this report over: `receive` fails until it is acknowledged.
-    #[doc(hidden)]
-    pub fn hold_report(&self, number: u64) {
-        self.mailbox.hold_report(number);
-    }
-
-    /// For an event loop whose calls have wakers of their own: acknowledges as if each caller had
-    /// called `receive` again.
-    #[doc(hidden)]
-    pub fn acknowledge_returned(&self) {
-        self.mailbox.confirm_reports(None);
-    }
-
     async fn acknowledge_own(&self) {
         let caller = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         self.mailbox.confirm_reports(Some(&caller));
@@ -326,19 +310,6 @@ impl ClusterConnection {
     #[must_use]
     pub fn log_identity(&self) -> Option<LogIdentity> {
         self.mailbox.log_identity()
-    }
-
-    /// For the libraries of other languages, whose programs fork.
-    ///
-    /// # Errors
-    /// This is a forked child, which lacks the connection's thread.
-    #[doc(hidden)]
-    pub fn check_process(&self) -> Result<&Self, ConnectionError> {
-        if self.worker.as_ref().is_none_or(|worker| worker.is_in_this_process()) {
-            return Ok(self);
-        }
-        let text = "the connection belongs to the parent process: connect again after a fork";
-        Err(ConnectionError::Failed(text.to_string()))
     }
 
     fn check_is_writable(&self) -> Result<(), ConnectionError> {
@@ -414,4 +385,29 @@ fn answer_timeout(mailbox: &Mailbox, waited: Duration) -> ConnectionError {
         status: mailbox.status(),
         pending: LateAnswer::default(),
     }
+}
+
+/// For a client that cannot hand this report over: `receive` fails until it is acknowledged.
+pub fn hold_report(connection: &ClusterConnection, number: u64) {
+    connection.mailbox.hold_report(number);
+}
+
+/// For an event loop whose calls have wakers of their own: acknowledges as if each caller had
+/// called `receive` again.
+pub fn acknowledge_returned(connection: &ClusterConnection) {
+    connection.mailbox.confirm_reports(None);
+}
+
+/// For the libraries of other languages, whose programs fork.
+///
+/// # Errors
+/// This is a forked child, which lacks the connection's thread.
+pub fn check_process(
+    connection: &ClusterConnection,
+) -> Result<&ClusterConnection, ConnectionError> {
+    if connection.worker.as_ref().is_none_or(|worker| worker.is_in_this_process()) {
+        return Ok(connection);
+    }
+    let text = "the connection belongs to the parent process: connect again after a fork";
+    Err(ConnectionError::Failed(text.to_string()))
 }

@@ -226,16 +226,6 @@ impl ConnectOptions {
         }))
     }
 
-    /// Finds what no later attempt to connect would mend. Blocks to read the files.
-    #[doc(hidden)]
-    pub fn check_for(&self, members: &str) -> Result<(), ConnectionError> {
-        for path in [self.key_file.as_deref(), self.secret.file()].into_iter().flatten() {
-            std::fs::File::open(path)
-                .map_err(|it| invalid("file", path.display(), &it.to_string()))?;
-        }
-        super::members::parse(members, self.base_port).and_then(|_| self.check())
-    }
-
     pub(crate) fn check(&self) -> Result<(), ConnectionError> {
         if let Some(window) = self.window.filter(|it| !(1..=WINDOW_MAX).contains(it)) {
             return Err(invalid("window", window, &format!("expected 1 to {WINDOW_MAX}")));
@@ -275,6 +265,14 @@ fn parse_driver(text: &str) -> Result<DriverChoice, String> {
         Some(("external", path)) if !path.is_empty() => Ok(DriverChoice::External(path.into())),
         _ => Err("expected automatic, embedded, embedded:DIRECTORY or external:DIRECTORY".into()),
     }
+}
+
+/// Finds what no later attempt to connect would mend. Blocks to read the files.
+pub fn check_options(options: &ConnectOptions, members: &str) -> Result<(), ConnectionError> {
+    for path in [options.key_file.as_deref(), options.secret.file()].into_iter().flatten() {
+        std::fs::File::open(path).map_err(|it| invalid("file", path.display(), &it.to_string()))?;
+    }
+    super::members::parse(members, options.base_port).and_then(|_| options.check())
 }
 
 #[cfg(test)]

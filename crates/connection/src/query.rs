@@ -27,13 +27,7 @@ impl ClusterConnection {
     /// has ended. It is always safe to repeat a query.
     pub fn query(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
         let answer = block_on(pin!(self.query_async(query)), self.timeout);
-        answer.unwrap_or_else(|| Err(self.query_timeout_error(self.timeout)))
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn query_timeout_error(&self, waited: Duration) -> ConnectionError {
-        self.mailbox.queries.timeout_error(waited)
+        answer.unwrap_or_else(|| Err(query_timeout_error(self, self.timeout)))
     }
 
     /// Like [`ClusterConnection::query`]. Dropping the future cancels the query.
@@ -97,4 +91,10 @@ impl fmt::Debug for PendingQuery {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("PendingQuery").finish_non_exhaustive()
     }
+}
+
+/// The error of a query that has had no answer for so long.
+#[must_use]
+pub fn query_timeout_error(connection: &ClusterConnection, waited: Duration) -> ConnectionError {
+    connection.mailbox.queries.timeout_error(waited)
 }

@@ -182,7 +182,7 @@ impl Connection {
         _error: &Bound<'_, PyAny>,
         _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
-        if kind.is_none() && self.cluster.check_process().is_ok() {
+        if kind.is_none() && connection::check_process(&self.cluster).is_ok() {
             return self.close(kind.py(), None);
         }
         self.abort(kind.py());
@@ -192,7 +192,7 @@ impl Connection {
 
 impl Connection {
     fn cluster(&self) -> PyResult<&ClusterConnection> {
-        self.cluster.check_process().map_err(to_exception)
+        connection::check_process(&self.cluster).map_err(to_exception)
     }
 
     /// The timeout that was passed to a call. If none was passed, the timeout of the connection.

@@ -130,7 +130,7 @@ impl Operations {
     fn receive(&self, connection: &Connection, timeout: Option<f64>) -> PyResult<Operation> {
         let cluster = connection.cluster()?.clone();
         let timeout = connection.timeout(timeout.or(Some(f64::INFINITY)))?;
-        cluster.acknowledge_returned();
+        connection::acknowledge_returned(&cluster);
         let future = async move { cluster.receive_async().await };
         Ok(self.begin(Step::Receive(Box::pin(future)), timeout))
     }
@@ -138,7 +138,7 @@ impl Operations {
     fn flush(&self, connection: &Connection, timeout: Option<f64>) -> PyResult<Operation> {
         let cluster = connection.cluster()?.clone();
         // Only `close` flushes.
-        cluster.acknowledge_returned();
+        connection::acknowledge_returned(&cluster);
         let future = async move { cluster.flush_async().await };
         Ok(self.begin(Step::Flush(Box::pin(future)), connection.timeout(timeout)?))
     }

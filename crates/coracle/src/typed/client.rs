@@ -205,7 +205,7 @@ impl<S: Reports> Client<S> {
                 Received::Report { number, payload } => match typed::decode_data(&payload) {
                     Ok(report) => Ok((number, report)),
                     Err(cause) => {
-                        self.connection.hold_report(number);
+                        ::connection::hold_report(&self.connection, number);
                         Err(ClientError::UndecodableReport { number, bytes: payload, cause })
                     }
                 },

@@ -129,7 +129,8 @@ async fn probe(connection: &ClusterConnection) -> Result<ServiceTraits, String> 
         ServiceTraits { magic: MAGIC, is_typed: false, accepts_callers: false, is_gateway: false };
     let question = encoded(&question);
     let answer = timeout(PROBE_TIMEOUT, connection.query_async(&question)).await;
-    let answer = answer.unwrap_or_else(|_| Err(connection.query_timeout_error(PROBE_TIMEOUT)));
+    let answer =
+        answer.unwrap_or_else(|_| Err(connection::query_timeout_error(connection, PROBE_TIMEOUT)));
     let traits = ServiceTraits::decode(&answer.map_err(|error| error.to_string())?).ok();
     traits.filter(|it| it.magic == !MAGIC).ok_or_else(|| "a member runs an earlier Coracle".into())
 }

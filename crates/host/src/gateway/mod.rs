@@ -90,7 +90,7 @@ impl Gateway {
         mut options: GatewayOptions,
     ) -> io::Result<Self> {
         let fail = |cause| io::Error::other(format!("gateway: {cause}"));
-        connect.check_for(members).map_err(|error| fail(error.to_string()))?;
+        connection::check_options(&connect, members).map_err(|error| fail(error.to_string()))?;
         check(&options).map_err(fail)?;
         let files = access::read_files(&options, &access::Files::default()).map_err(fail)?;
         let access = Access::new(&files, &options).map_err(fail)?;
