@@ -25,7 +25,7 @@ use self::parts::{Found, Step};
 use self::place::Place;
 use self::reader::{Fault, Input, Key, Read, Tagging, Variant};
 use self::record::copy_by_encoding;
-use self::schema::{self, Schema, Types};
+use self::schema::{Schema, Types};
 
 /// A serde type that has nothing in it whose order depends on chance. Derive it.
 #[diagnostic::on_unimplemented(
