@@ -6,7 +6,29 @@ use super::{File, Problem};
 
 /// Crates with their top-level modules. A module may import only those after it. The root of the
 /// crate comes before all of them. Tests may import anything.
-const ORDERS: &[(&str, &[&str])] = &[];
+const ORDERS: &[(&str, &[&str])] = &[
+    (
+        "cluster-service",
+        &[
+            "tools",
+            "container",
+            "feed",
+            "tables",
+            "archive",
+            "link",
+            "host",
+            "fingerprints",
+            "state",
+            "interface",
+            "disk",
+            "snapshot",
+            "hash",
+            "panics",
+            "config",
+        ],
+    ),
+    ("typed", &["testing", "derived", "runner", "service", "state", "context", "codec", "data"]),
+];
 
 /// A name or a sign of the code, with its line.
 type Token<'a> = (&'a str, usize);
