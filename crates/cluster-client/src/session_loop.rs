@@ -1,5 +1,5 @@
 //! [`SessionLoop`]: keeps a session open, and sends what is due to each new leader.
-//! [`ExactlyOnce`](crate::ExactlyOnce) and the connections of `coracle-connection` both run it.
+//! [`ExactlyOnce`](crate::ExactlyOnce) and the connections of the crate `connection` both run it.
 
 use runtime::{Nanos, Now, Work};
 

@@ -1,13 +1,11 @@
-//! [`ClusterConnection`]: a client of a cluster that needs only the names of the members.
-//! docs/bytes/client.md is its manual. The crate `coracle` calls this one `connection`.
+//! Layer 7 of ARCHITECTURE.md: [`ClusterConnection`], with what Coracle's own programs need of it.
+//! The crate `coracle-connection` lists the part for users.
 //!
 //! ```text
 //! callers <--> mailbox <--> agent: exchange <--> session <--> driver <--> cluster
 //! ```
 //! Callers only use the mailbox. An agent on a worker thread does all I/O, and wakes the callers.
 //! So the futures of this crate work with every async runtime.
-
-// Layer 7 of ARCHITECTURE.md: the library for programs that are only clients.
 
 #![forbid(unsafe_code)]
 
@@ -41,11 +39,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 pub use blocking::block_on;
-#[doc(inline)]
 pub use cluster_client::reports::{InvalidCursor, ReportCursor, ReportError};
-#[doc(inline)]
 pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy};
-#[doc(inline)]
 pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
@@ -59,7 +54,7 @@ use thread::WorkerThread;
 /// sure that the service executes each message exactly once.
 ///
 /// ```no_run
-/// # use coracle_connection::{ClusterConnection, ConnectionError};
+/// # use coracle_connection_agent::{ClusterConnection, ConnectionError};
 /// # fn main() -> Result<(), ConnectionError> {
 /// let cluster = ClusterConnection::connect("host1,host2,host3")?;
 /// let answer = cluster.request(b"hello")?;

@@ -75,9 +75,9 @@ pub use ::cluster_client::{FeedError, FeedEvent, FeedPlace, TableCopy};
 #[doc(inline)]
 pub use ::driver::config::Encryption;
 #[doc(inline)]
-pub use connection;
+pub use coracle_connection as connection;
 #[doc(inline)]
-pub use connection::{ClusterConnection, ConnectOptions, ConnectionError, ReportCursor};
+pub use coracle_connection::{ClusterConnection, ConnectOptions, ConnectionError, ReportCursor};
 #[doc(inline)]
 pub use host::{
     Archive, ArchiveSession, ArchiveSessionError, ArchiveStartError, ArchiveThreadOptions, Client,

@@ -16,7 +16,7 @@ const WINDOW: usize = 1_000;
 pub(crate) fn requests() -> Result<usize, Failure> {
     let (mut client, mut service) =
         (Numbered::new(7, WINDOW, Nanos::from_secs(1)), Deduplication::default());
-    client.allow_batches(true);
+    cluster_client::numbered::allow_batches(&mut client, true);
     let (mut request, mut answers, mut lengths) = (Vec::new(), Vec::new(), Vec::new());
     let mut answered = 0;
     for _ in 0..ROUNDS {

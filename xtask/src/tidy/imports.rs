@@ -39,7 +39,7 @@ const SIMULATED: [&str; 20] = [
 ];
 /// What programs on the operating system may import: the crates of layers 0 to 7 that the library
 /// for users is made of, then that library.
-const PRODUCT: [&str; 20] = [
+const PRODUCT: [&str; 21] = [
     "wire",
     "memory",
     "runtime",
@@ -59,11 +59,12 @@ const PRODUCT: [&str; 20] = [
     "connection",
     "host",
     "service-test",
+    "coracle-connection",
     "coracle",
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 36] = [
+const CRATES: [Crate; 37] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -125,8 +126,9 @@ const CRATES: [Crate; 36] = [
         ],
     },
     Crate { name: "s3", layer: 7, imports: &[] },
+    Crate { name: "coracle-connection", layer: 7, imports: &["connection"] },
     Crate { name: "host", layer: 7, imports: PRODUCT.split_at(17).0 },
-    Crate { name: "coracle", layer: 7, imports: PRODUCT.split_at(19).0 },
+    Crate { name: "coracle", layer: 7, imports: PRODUCT.split_at(20).0 },
     Crate {
         name: "fixtures",
         layer: 8,
@@ -134,16 +136,16 @@ const CRATES: [Crate; 36] = [
     },
     Crate { name: "simulation", layer: 8, imports: &SIMULATED },
     Crate { name: "model", layer: 8, imports: &["wire", "consensus"] },
-    Crate { name: "interop", layer: 8, imports: &product_and::<21>(&["sim"]) },
+    Crate { name: "interop", layer: 8, imports: &product_and::<22>(&["sim"]) },
     Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &PRODUCT },
     Crate { name: "bench", layer: 8, imports: &PRODUCT },
-    Crate { name: "cli", layer: 8, imports: &product_and::<23>(&["order-book", "bench", "s3"]) },
+    Crate { name: "cli", layer: 8, imports: &product_and::<24>(&["order-book", "bench", "s3"]) },
     Crate { name: "c", layer: 8, imports: &["connection"] },
     Crate { name: "python", layer: 8, imports: &["os", "connection"] },
-    Crate { name: "chaos", layer: 8, imports: &product_and::<21>(&["order-book"]) },
-    Crate { name: "xtask", layer: 8, imports: &product_and::<21>(&["simulation"]) },
+    Crate { name: "chaos", layer: 8, imports: &product_and::<22>(&["order-book"]) },
+    Crate { name: "xtask", layer: 8, imports: &product_and::<22>(&["simulation"]) },
 ];
 
 const fn product_and<const COUNT: usize>(more: &[&'static str]) -> [&'static str; COUNT] {

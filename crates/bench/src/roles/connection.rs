@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use coracle::connection::{DriverChoice, block_on};
+use connection::{DriverChoice, block_on};
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
 use runtime::Nanos;
 

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use coracle::connection::block_on;
+use connection::block_on;
 use coracle::typed::{Client, Codec, Refusal};
 use members::{Members, until};
 use service::{POISON, POISONED_TIMERS, Sum};

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use coracle::connection::{PendingAnswer, PendingQuery, block_on};
+use connection::{PendingAnswer, PendingQuery, block_on};
 use coracle::{ClusterConnection, ConnectionError};
 
 use crate::Outcome;

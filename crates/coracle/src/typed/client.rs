@@ -6,11 +6,11 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use connection::{PendingAnswer, Received, block_on, hold_report};
 use wire::numbered::envelope::KEY_WAIT;
 
 use typed::{Codec, Data, Events, Refusal, Reports, Service};
 
-use crate::connection::{PendingAnswer, Received, block_on};
 use crate::{ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace, TableCopy};
 
 type Result<T> = std::result::Result<T, ClientError>;
@@ -205,7 +205,7 @@ impl<S: Reports> Client<S> {
                 Received::Report { number, payload } => match typed::decode_data(&payload) {
                     Ok(report) => Ok((number, report)),
                     Err(cause) => {
-                        ::connection::hold_report(&self.connection, number);
+                        hold_report(&self.connection, number);
                         Err(ClientError::UndecodableReport { number, bytes: payload, cause })
                     }
                 },
