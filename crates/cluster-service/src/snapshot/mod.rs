@@ -13,7 +13,7 @@ pub use records::{InvalidRecord, encode_words, split_words};
 /// Whether a service has written its whole snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Not yet: the container calls [`take_snapshot`](crate::ClusteredService::take_snapshot) again.
+    /// Not yet: the container calls `take_snapshot` again.
     More,
     /// The snapshot is complete.
     Done,

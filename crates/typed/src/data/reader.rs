@@ -3,7 +3,7 @@
 //! serde buffers what is tagged, untagged or flattened. Its buffer has no integers of 128 bits, and
 //! claims to be text, so that addresses, UUIDs and times expect another form than they wrote. It
 //! also takes the first untagged variant that fits at all. `derive(Data)` generates calls of this
-//! module, which gives each field its own bytes. It also reads such [messages](crate::codec::messages).
+//! module, which gives each field its own bytes. It also reads such messages.
 
 use std::borrow::Cow;
 use std::cell::RefCell;

@@ -90,8 +90,8 @@ pub trait Service: State {
         false
     }
 
-    /// Whether a client may take and acknowledge the [reports](crate::Reports) of a recipient. A service
-    /// with reports has to implement this. It is part of the rules.
+    /// Whether a client may take and acknowledge the [reports](crate::Reports) of a recipient. A
+    /// service with reports has to implement this. It is part of the rules.
     fn may_receive(&self, principal: &str, recipient: i64) -> bool {
         let _ = (principal, recipient);
         IS_DEFAULT.set(true);
