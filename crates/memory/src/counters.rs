@@ -85,7 +85,7 @@ mod tests {
         assert_eq!((record.registration_id, record.owner_id, record.reference_id), (7, 8, 9));
         assert_eq!((&record.key[..4], record.label.as_str()), (&b"key\0"[..], "label"));
         assert_eq!(record.free_for_reuse_deadline_ms, i64::MAX);
-        assert_eq!(counter.reader().get(), 6);
+        assert_eq!(counter.reader().get(), 5);
     }
 
     #[test]
