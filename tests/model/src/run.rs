@@ -58,14 +58,7 @@ impl<'a> Run<'a> {
     pub(crate) fn handle(&mut self, event: &Event) -> bool {
         match event {
             Event::Deliver(Message { body: Body::Peer(message), introduction, .. }) => {
-                // An introduction identifies the sender's disk and lists the memberships that the
-                // sender knows (docs/internals/safety.md).
-                let from = Message::introduced_sender(message);
-                if let (Some(from), Some(introduction)) = (from, introduction) {
-                    let now = self.node.time();
-                    self.node.core.handle(now, Input::Introduction(from, introduction));
-                }
-                self.handle_and_tick(&Input::Peer(message.clone()));
+                self.deliver(message, introduction.as_ref());
             }
             Event::Deliver(Message { body: Body::Replay { session, from }, .. }) => {
                 return self.join_replay(*session, *from);
@@ -138,6 +131,15 @@ impl<'a> Run<'a> {
             self.handle_and_tick(&Input::Tick);
         }
         true
+    }
+
+    /// An introduction identifies the sender's disk and lists the memberships that the sender knows
+    /// (docs/internals/safety.md).
+    fn deliver(&mut self, message: &PeerMessage, introduction: Option<&consensus::Introduction>) {
+        if let Some((from, introduction)) = Message::introduced_sender(message).zip(introduction) {
+            self.node.core.handle(self.node.time(), Input::Introduction(from, introduction));
+        }
+        self.handle_and_tick(&Input::Peer(message.clone()));
     }
 
     fn restart(&mut self, is_alone: bool, disk: Disk) {

@@ -99,6 +99,17 @@ impl DigestWriter<'_> {
         }
     }
 
+    /// Adds the log that another member has reported, as far as a member without a leader uses it.
+    pub(crate) fn report(&mut self, ctx: &Context, log: Option<(LeadershipTermId, Position)>) {
+        self.flag(log.is_some_and(|log| log <= ctx.own_log()));
+        if let Some(loss) = ctx.loss {
+            // The member compares it with a candidate's log, which has at least the lost one (H1).
+            let log = log.map(|it| it.max((loss.term, loss.acknowledged)));
+            self.maybe_term(log.map(|(term, _)| term));
+            self.maybe_position(log.map(|(_, position)| position));
+        }
+    }
+
     /// Leaves out the number of truncations: only its change during the read of a piece has an
     /// effect, and the model keeps that with the read.
     fn holes(&mut self, holes: &Holes) {
@@ -346,6 +357,7 @@ impl Members {
     /// reports. A member with a loss also compares the reports with the log of a candidate (H1).
     fn digest(&self, ctx: &Context, election: &Election, writer: &mut DigestWriter<'_>) {
         let timeout = ctx.wait(Wait::Heartbeat);
+        let is_active = |reported_at: Nanos| reported_at + timeout > ctx.now.mono;
         let with_all_positions = writer.with_fine_steps || ctx.config.rules != Rules::default();
         let mut members: [Option<&Member>; 16] = [None; 16];
         for member in self.with_guests() {
@@ -391,27 +403,19 @@ impl Members {
                     // A position up to the commit position has no effect, because it cannot advance
                     // the commit position.
                     writer.position(acknowledged.unwrap_or(Position(0)).max(ctx.log.committed()));
-                    let is_active = |reported_at: Nanos| reported_at + timeout > ctx.now.mono;
                     writer.flag(last_report_at.is_some_and(is_active));
                 }
                 Election::Leader(leader) => {
                     let matters = |at: &Position| with_all_positions || *at >= leader.base;
                     writer.maybe_position(acknowledged.filter(matters));
                     writer.flag(ready_position.is_some_and(|at| at >= leader.base));
-                    let is_active = |reported_at: Nanos| reported_at + timeout > ctx.now.mono;
                     writer.flag(last_report_at.is_some_and(is_active));
                 }
                 Election::Canvass(_)
                 | Election::Nominate(_)
                 | Election::CandidateBallot(_)
                 | Election::FollowerBallot(_) => {
-                    writer.flag(reported_log.is_some_and(|log| log <= ctx.own_log()));
-                    if let Some(loss) = ctx.loss {
-                        // That candidate has at least the lost log, so older reports count alike.
-                        let log = reported_log.map(|it| it.max((loss.term, loss.acknowledged)));
-                        writer.maybe_term(log.map(|(term, _)| term));
-                        writer.maybe_position(log.map(|(_, position)| position));
-                    }
+                    writer.report(ctx, *reported_log);
                     if matches!(election, Election::CandidateBallot(_)) {
                         let current_vote = vote.filter(|(term, _)| *term == ctx.votes.candidate());
                         writer.word(current_vote.map_or(-1, |(_, vote)| i64::from(vote)));

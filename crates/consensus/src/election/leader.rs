@@ -196,12 +196,6 @@ impl Leader {
         }
     }
 
-    /// End of the replay that this member reads now; `None` if it reads no replay.
-    #[inline]
-    pub(crate) fn replay_end(&self) -> Option<Position> {
-        self.read_limit()
-    }
-
     /// Whether the `NewLeadershipTerm` event is to be appended now, because a quorum is ready.
     pub(crate) fn is_term_event_due(&self, ctx: &Context) -> bool {
         let timeout = ctx.wait(Wait::Heartbeat);

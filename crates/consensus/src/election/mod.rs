@@ -109,7 +109,7 @@ impl Election {
     #[inline]
     pub(crate) fn replay_end(&self) -> Option<Position> {
         match self {
-            Self::Leader(leader) => leader.replay_end(),
+            Self::Leader(leader) => leader.read_limit(),
             Self::Follower(follower) => follower.replay_end(),
             _ => None,
         }

@@ -113,8 +113,8 @@ impl Consensus {
         }
     }
 
-    /// As the leader: calls `append` for each marker or fingerprint that is due. Returns their number,
-    /// and when the next call is due.
+    /// As the leader: calls `append` for each marker or fingerprint that is due. Returns their
+    /// number, and when the next call is due.
     pub(crate) fn drain_fingerprints(
         &mut self,
         now: Now,

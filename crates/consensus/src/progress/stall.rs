@@ -229,7 +229,7 @@ impl Context {
         }
         .max(services.acknowledged_position());
         let executable = match election {
-            Election::Leader(leader) => leader.replay_end(),
+            Election::Leader(leader) => leader.read_limit(),
             Election::Follower(follower) => follower.read_limit(self),
             _ => None,
         };
