@@ -199,6 +199,9 @@ pub struct Consensus {
 }
 
 impl Consensus {
+    /// Longest time from [`crate::Input::CloseRequest`] until this member may close.
+    pub const CLOSING_TIMEOUT: Nanos = transfer::CLOSING_TIMEOUT;
+
     /// Starts a member with the state in its directory. `seed` determines its random delays.
     ///
     /// The first election begins once all services have acknowledged their start.
@@ -282,8 +285,11 @@ impl Consensus {
             }
             Input::DivertsClients(diverts) => transfers.clients.is_diverting = diverts,
             Input::TransferRequest(to) => self.transfer_leadership(to, now),
-            Input::CloseRequest => self.prepare_to_close(now),
-            Input::Transfer(ref message) => self.on_transfer_message(message, now),
+            Input::CloseRequest => transfers.prepare_to_close(now),
+            Input::Transfer(ref message) => {
+                ctx.now = now;
+                transfers.on_message(ctx, &mut self.election, message);
+            }
             Input::TransferAck(ref ack) => transfers.clients.on_ack(ack, ctx.leadership.term),
             Input::ServicePosition(position) => transfers.service_position = position,
             Input::Padded(end) => self.on_padded(end),
@@ -365,10 +371,10 @@ impl Consensus {
             self.ctx.assert_invariants(&self.election);
         }
         let is_election_complete = after == ElectionState::Closed;
-        self.ctx.advance_follower_snapshot(input, &self.election);
+        self.ctx.advance_follower_snapshot(input, self.election.follows());
         self.ctx.advance_snapshot_reports(input, is_election_complete);
         if matches!(input, Input::Tick) {
-            self.advance_transfer();
+            self.transfers.advance(&mut self.ctx, &mut self.election);
             self.ctx.state.sessions.expire_leaving(self.ctx.now.mono);
             let leads = self.leads();
             let Context { config, log, now, .. } = &mut self.ctx;
@@ -408,7 +414,12 @@ impl Consensus {
     /// Whether this member is the leader, and its election is complete.
     #[inline]
     fn leads(&self) -> bool {
-        matches!(&self.election, Election::Leader(leader) if leader.is_election_complete())
+        self.election.leads()
+    }
+
+    fn transfer_leadership(&mut self, to: Option<MemberId>, now: Now) {
+        self.ctx.now = now;
+        self.transfers.request(&self.ctx, &self.election, to);
     }
 
     fn on_ingress(&mut self, ingress: &Ingress<'_>) {
@@ -522,10 +533,7 @@ impl Consensus {
                 }
             }
             ServiceInput::CloseSession { session } => {
-                let election = &self.election;
-                let leads =
-                    matches!(election, Election::Leader(leader) if leader.is_election_complete());
-                ctx.state.sessions.close_by_service(session, leads);
+                ctx.state.sessions.close_by_service(session, self.election.leads());
             }
             ServiceInput::ScheduleTimer { correlation_id, deadline, asked_at } => {
                 ctx.state.timers.schedule(correlation_id, deadline, asked_at);
@@ -601,7 +609,7 @@ impl Consensus {
     ) -> usize {
         let is_persisted = self.ctx.out.is_consensus_persisted();
         let count = if is_persisted { self.ctx.state.sessions.drain(&mut perform) } else { 0 };
-        count + self.drain_transfer_notices(perform)
+        count + self.transfers.drain_notices(&self.ctx, &self.election, perform)
     }
 
     /// As the leader: calls `perform` for the log entries that are due, a limited number per call.

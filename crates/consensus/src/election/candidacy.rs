@@ -14,7 +14,7 @@ use wire::time::Nanos;
 
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::election::{Election, ElectionState};
+use crate::election::ElectionState;
 use crate::interface::action::Persist;
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::membership::member::{Member, Replacement};
@@ -377,9 +377,9 @@ impl Context {
     }
 
     /// Why no leader can be elected, for the error log. `None` while an election may succeed.
-    pub(crate) fn obstacle(&self, election: &Election) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, state: ElectionState) -> Option<Obstacle> {
         let takes_part = self.is_voter() && self.is_wanted(self.id());
-        if election.state() != ElectionState::Canvass || !takes_part {
+        if state != ElectionState::Canvass || !takes_part {
             return None;
         }
         let membership = self.membership_in(self.votes.candidate());

@@ -96,6 +96,18 @@ impl Election {
         }
     }
 
+    /// Whether this member is the leader, and its election is complete.
+    #[inline]
+    pub(crate) fn leads(&self) -> bool {
+        matches!(self, Self::Leader(leader) if leader.is_election_complete())
+    }
+
+    /// Whether this member is a follower, and its election is complete.
+    #[inline]
+    pub(crate) fn follows(&self) -> bool {
+        matches!(self, Self::Follower(follower) if follower.state() == ElectionState::Closed)
+    }
+
     /// See [`crate::Status::tick_due`].
     pub(crate) fn tick_due(&self, ctx: &Context) -> Option<Nanos> {
         match self {

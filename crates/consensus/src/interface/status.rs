@@ -222,7 +222,7 @@ impl<'a> Status<'a> {
     /// succeed, or if this member is not in the canvass, the first step of an election.
     #[must_use]
     pub fn obstacle(self) -> Option<Obstacle> {
-        self.core.ctx.obstacle(&self.core.election)
+        self.core.ctx.obstacle(self.election_state)
     }
 
     /// For the model check: whether enough time has passed to force another election (V2).
@@ -253,7 +253,7 @@ impl<'a> Status<'a> {
             result: control.reports.result.as_ref(),
             is_request_queued: control.follower_snapshot.flags_to_append.is_some(),
             follower_position: control.follower_snapshot.appended,
-            can_take_alone: core.ctx.can_snapshot_alone(&core.election),
+            can_take_alone: core.ctx.can_snapshot_alone(core.election.follows()),
         }
     }
 

@@ -26,7 +26,6 @@ use wire::position::Position;
 
 use crate::Consensus;
 use crate::context::Context;
-use crate::election::{Election, ElectionState};
 use crate::interface::action::{ArchiveAction, Outcome, ServiceAction};
 use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::input::{ArchiveInput, Input};
@@ -179,9 +178,9 @@ impl Context {
     }
 
     #[inline]
-    pub(crate) fn can_snapshot_alone(&self, election: &Election) -> bool {
+    pub(crate) fn can_snapshot_alone(&self, follows: bool) -> bool {
         let own = &self.control.follower_snapshot;
-        matches!(election, Election::Follower(phase) if phase.state() == ElectionState::Closed)
+        follows
             && self.control.state == ModuleState::Active
             && self.control.termination.is_none()
             && self.loss.is_none()
@@ -189,11 +188,12 @@ impl Context {
             && !own.blocks_reading()
     }
 
-    /// Takes the next step after `input` was handled.
-    pub(crate) fn advance_follower_snapshot(&mut self, input: &Input<'_>, election: &Election) {
+    /// Takes the next step after `input` was handled. `follows` means that this member is a
+    /// follower whose election is complete.
+    pub(crate) fn advance_follower_snapshot(&mut self, input: &Input<'_>, follows: bool) {
         self.control.follower_snapshot.is_abandoned &= self.control.state == ModuleState::Snapshot;
         if let Some((position, term)) = self.control.follower_snapshot.received.take()
-            && self.can_snapshot_alone(election)
+            && self.can_snapshot_alone(follows)
         {
             self.control.state = ModuleState::Snapshot;
             self.control.follower_snapshot.stage = Stage::Writing { is_cancelled: false };

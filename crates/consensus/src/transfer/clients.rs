@@ -14,7 +14,9 @@ use wire::cluster::transfer::{NoticeKind, TransferAck, TransferNotice};
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::Consensus;
+use super::Transfers;
+use crate::context::Context;
+use crate::election::Election;
 use crate::interface::action::{ClientAction, ClientNotice, Outcome};
 use crate::interface::id::{ClusterSessionId, LeadershipTermId};
 use crate::state::session::{Sessions, Stage};
@@ -139,22 +141,24 @@ impl Clients {
     }
 }
 
-impl Consensus {
+impl Transfers {
     /// Calls `perform` for the notices to clients that are due. Returns the number of those that
     /// were sent. The next call repeats a notice that was back pressured.
-    pub(crate) fn drain_transfer_notices(
+    pub(crate) fn drain_notices(
         &mut self,
+        ctx: &Context,
+        election: &Election,
         mut perform: impl FnMut(ClusterSessionId, &ClientAction) -> Outcome,
     ) -> usize {
-        if self.transfers.clients.clients.is_empty() {
+        if self.clients.clients.is_empty() {
             return 0;
         }
-        if !self.leads() {
-            self.transfers.clients.forget();
+        if !election.leads() {
+            self.clients.forget();
         }
-        let (term, is_transferring) = (self.ctx.leadership.term, self.transfers.is_under_way());
-        let Clients { notice_id, clients, .. } = &mut self.transfers.clients;
-        let (sessions, mut count) = (&self.ctx.state.sessions, 0);
+        let (term, is_transferring) = (ctx.leadership.term, self.is_under_way());
+        let Clients { notice_id, clients, .. } = &mut self.clients;
+        let (sessions, mut count) = (&ctx.state.sessions, 0);
         clients.retain(|&id, client| {
             if !sessions.is_open(id) {
                 return false;

@@ -6,9 +6,10 @@
 
 use wire::time::{Nanos, Now};
 
-use super::SEARCH_TIMEOUT;
 use super::survey::Survey;
-use crate::Consensus;
+use super::{SEARCH_TIMEOUT, Transfers};
+use crate::context::Context;
+use crate::election::Election;
 use crate::interface::id::LeadershipTermId;
 
 /// Minimum time for which a member keeps running after its hand-over. If its last answers to
@@ -16,7 +17,7 @@ use crate::interface::id::LeadershipTermId;
 /// at the driver's next heartbeat, which follows within 100 ms.
 const LINGER: Nanos = Nanos::from_millis(250);
 /// Longest time of the whole preparation: the search for a successor, and 2 s for the later steps.
-const CLOSING_TIMEOUT: Nanos = Nanos(SEARCH_TIMEOUT.0 + Nanos::from_secs(2).0);
+pub(crate) const CLOSING_TIMEOUT: Nanos = Nanos(SEARCH_TIMEOUT.0 + Nanos::from_secs(2).0);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Closing {
@@ -26,43 +27,39 @@ pub(super) struct Closing {
     pub(super) is_done: bool,
 }
 
-impl Consensus {
-    /// Longest time from [`crate::Input::CloseRequest`] until this member may close.
-    pub const CLOSING_TIMEOUT: Nanos = CLOSING_TIMEOUT;
-
+impl Transfers {
     /// Begins to prepare an orderly shutdown of this member. Further calls have no effect.
     pub(crate) fn prepare_to_close(&mut self, now: Now) {
-        let transfers = &mut self.transfers;
-        if !transfers.is_active() {
-            transfers.survey = Survey::new(now.mono);
+        if !self.is_active() {
+            self.survey = Survey::new(now.mono);
         }
         let closing = Closing { began: now.mono, attempted_in: None, is_done: false };
-        transfers.closing.get_or_insert(closing);
+        self.closing.get_or_insert(closing);
     }
 
-    pub(super) fn advance_closing(&mut self) {
-        let Some(mut closing) = self.transfers.closing.filter(|closing| !closing.is_done) else {
+    pub(super) fn advance_closing(&mut self, ctx: &Context, election: &Election) {
+        let Some(mut closing) = self.closing.filter(|closing| !closing.is_done) else {
             return;
         };
-        let (now, term) = (self.ctx.mono(), self.ctx.leadership.term);
+        let (now, term) = (ctx.mono(), ctx.leadership.term);
         let search_end = closing.began + SEARCH_TIMEOUT;
-        if self.leads() && !self.transfers.is_under_way() && closing.attempted_in != Some(term) {
+        if election.leads() && !self.is_under_way() && closing.attempted_in != Some(term) {
             closing.attempted_in = Some(term);
-            self.begin_attempt(None, search_end);
+            self.begin_attempt(ctx, None, search_end);
         }
-        let is_waiting = self.transfers.is_under_way()
-            || self.transfers.last_hand_over.is_some_and(|(_, at)| now < at + LINGER)
-            || now < search_end && self.is_needed_for_quorum();
+        let is_waiting = self.is_under_way()
+            || self.last_hand_over.is_some_and(|(_, at)| now < at + LINGER)
+            || now < search_end && self.is_needed_for_quorum(ctx, election);
         closing.is_done = !is_waiting || closing.began + CLOSING_TIMEOUT <= now;
-        self.transfers.closing = Some(closing);
+        self.closing = Some(closing);
     }
 
     /// Whether this member should keep running: the other members that have caught up are not a
     /// quorum yet, but may soon be one. False for a leader that could not hand over, because its
     /// shutdown interrupts the cluster in any case.
-    fn is_needed_for_quorum(&self) -> bool {
-        let (ctx, survey) = (&self.ctx, &self.transfers.survey);
-        !self.leads()
+    fn is_needed_for_quorum(&self, ctx: &Context, election: &Election) -> bool {
+        let survey = &self.survey;
+        !election.leads()
             && ctx.is_voter()
             && !ctx.is_retired()
             && ctx.control.termination.is_none()

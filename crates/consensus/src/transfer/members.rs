@@ -7,7 +7,6 @@ use wire::cluster::progress::Rank;
 use wire::time::Nanos;
 
 use super::{Attempt, SEARCH_TIMEOUT, TransferError, Transfers};
-use crate::Consensus;
 use crate::context::Context;
 use crate::election::Election;
 use crate::interface::id::MemberId;
@@ -46,26 +45,26 @@ impl Transfers {
     }
 }
 
-impl Consensus {
+impl Transfers {
     /// As the leader: begins the hand-over, if the log wants other members and these keep up.
-    pub(super) fn begin_change_if_due(&mut self) {
-        let (ctx, now) = (&self.ctx, self.ctx.mono());
+    pub(super) fn begin_change_if_due(&mut self, ctx: &Context, election: &Election) {
+        let now = ctx.mono();
         let is_due = ctx.is_change_pending()
-            && matches!(&self.election, Election::Leader(it) if it.settled_at.is_some())
-            && self.leads()
-            && !self.transfers.is_active()
-            && self.transfers.change_ended_at.is_none_or(|at| at + RETRY_PAUSE <= now)
-            && ctx.joiners().all(|id| ctx.is_sound(id, &self.election));
+            && matches!(election, Election::Leader(it) if it.settled_at.is_some())
+            && election.leads()
+            && !self.is_active()
+            && self.change_ended_at.is_none_or(|at| at + RETRY_PAUSE <= now)
+            && ctx.joiners().all(|id| ctx.is_sound(id, election));
         if is_due {
-            self.begin_attempt(None, now + SEARCH_TIMEOUT);
-            if let Some(attempt) = &mut self.transfers.attempt {
+            self.begin_attempt(ctx, None, now + SEARCH_TIMEOUT);
+            if let Some(attempt) = &mut self.attempt {
                 attempt.changes_members = true;
             }
         }
     }
 
     /// Ends the hand-over of a change. The next one follows at once if this one has succeeded.
-    pub(super) fn end_change(&mut self) {
-        self.transfers.change_ended_at = self.ctx.is_change_pending().then(|| self.ctx.mono());
+    pub(super) fn end_change(&mut self, ctx: &Context) {
+        self.change_ended_at = ctx.is_change_pending().then(|| ctx.mono());
     }
 }

@@ -20,11 +20,11 @@ use alloc::vec::Vec;
 use wire::cluster::progress::Rank;
 use wire::cluster::transfer::{HandOver, MemberTransfer, Readiness};
 use wire::position::Position;
-use wire::time::{Nanos, Now};
+use wire::time::Nanos;
 
+pub(crate) use closing::CLOSING_TIMEOUT;
 pub use error::TransferError;
 
-use crate::Consensus;
 use crate::context::Context;
 use crate::election::{self, Election, ElectionState};
 use crate::fingerprints::Intent;
@@ -284,58 +284,66 @@ fn check_state(ctx: &Context, attempt: &Attempt) -> Result<(), TransferError> {
     }
 }
 
-impl Consensus {
+impl Transfers {
     /// Begins to hand over the leadership: to the member `to`, or to any follower that has caught
     /// up. If a transfer is under way already, it continues, and its result answers this request
     /// too.
-    pub(crate) fn transfer_leadership(&mut self, to: Option<MemberId>, now: Now) {
-        self.ctx.now = now;
-        if let Some(attempt) = &self.transfers.attempt {
-            self.transfers.result = attempt.changes_members.then_some(Err(TransferError::Behind));
+    pub(crate) fn request(&mut self, ctx: &Context, election: &Election, to: Option<MemberId>) {
+        if let Some(attempt) = &self.attempt {
+            self.result = attempt.changes_members.then_some(Err(TransferError::Behind));
             return;
         }
-        self.transfers.result = match to {
-            _ if !self.leads() => Some(Err(TransferError::NotLeader)),
-            Some(id) if id == self.ctx.id() => Some(Ok(id)),
-            Some(id) if !self.ctx.members.contains(id) => Some(Err(TransferError::UnknownMember)),
-            _ => return self.begin_attempt(to, now.mono + SEARCH_TIMEOUT),
+        self.result = match to {
+            _ if !election.leads() => Some(Err(TransferError::NotLeader)),
+            Some(id) if id == ctx.id() => Some(Ok(id)),
+            Some(id) if !ctx.members.contains(id) => Some(Err(TransferError::UnknownMember)),
+            _ => return self.begin_attempt(ctx, to, ctx.mono() + SEARCH_TIMEOUT),
         };
     }
 
     /// Handles a message of another member. Counts it as refused if its sender id is not that of
     /// another member.
-    pub(crate) fn on_transfer_message(&mut self, message: &MemberTransfer, now: Now) {
-        self.ctx.now = now;
-        let is_other = |id| self.ctx.members.is_peer(MemberId(id));
+    pub(crate) fn on_message(
+        &mut self,
+        ctx: &mut Context,
+        election: &mut Election,
+        message: &MemberTransfer,
+    ) {
+        let is_other = |id| ctx.members.is_peer(MemberId(id));
         match *message {
-            _ if self.ctx.halt.is_some() => {}
+            _ if ctx.halt.is_some() => {}
             MemberTransfer::ReadinessQuery(query) if is_other(query.member_id) => {
                 let term = LeadershipTermId(query.leadership_term_id);
-                let readiness = self.readiness(term, Position(query.log_position));
-                let report = survey::answer(&query, self.ctx.id(), readiness);
-                self.transfers.queried_at = Some(now.mono);
-                self.transfers.send(MemberId(query.member_id), report);
+                let readiness = self.readiness(ctx, election, term, Position(query.log_position));
+                let report = survey::answer(&query, ctx.id(), readiness);
+                self.queried_at = Some(ctx.mono());
+                self.send(MemberId(query.member_id), report);
             }
             MemberTransfer::ReadinessReport(report) if is_other(report.member_id) => {
-                self.transfers.survey.on_report(&report, now.mono);
+                self.survey.on_report(&report, ctx.mono());
             }
             MemberTransfer::HandOver(message) if is_other(message.leader_member_id) => {
-                self.on_hand_over(&message);
+                Self::on_hand_over(ctx, election, &message);
             }
-            _ => self.ctx.counters.refused += 1,
+            _ => ctx.counters.refused += 1,
         }
     }
 
     /// Whether this member has completed the election of `term` or a later term, and has applied
     /// the log up to `position`.
-    fn readiness(&self, term: LeadershipTermId, position: Position) -> Readiness {
-        let ctx = &self.ctx;
-        let is_ready = self.election.state() == ElectionState::Closed
+    fn readiness(
+        &self,
+        ctx: &Context,
+        election: &Election,
+        term: LeadershipTermId,
+        position: Position,
+    ) -> Readiness {
+        let is_ready = election.state() == ElectionState::Closed
             && ctx.leadership.term >= term
             && ctx.control.is_running()
             && !ctx.is_non_voting()
-            && self.transfers.applied_position(ctx) >= position;
-        if self.transfers.closing.is_some() {
+            && self.applied_position(ctx) >= position;
+        if self.closing.is_some() {
             Readiness::Closing
         } else if is_ready {
             Readiness::Ready
@@ -344,92 +352,100 @@ impl Consensus {
         }
     }
 
-    fn begin_attempt(&mut self, requested: Option<MemberId>, deadline: Nanos) {
-        let (term, step_began) = (self.ctx.leadership.term, self.ctx.mono());
-        self.transfers.survey = Survey::new(step_began);
+    fn begin_attempt(&mut self, ctx: &Context, requested: Option<MemberId>, deadline: Nanos) {
+        let (term, step_began) = (ctx.leadership.term, ctx.mono());
+        self.survey = Survey::new(step_began);
         let (step, changes_members) = (Step::Search, false);
-        self.transfers.attempt =
+        self.attempt =
             Some(Attempt { term, requested, deadline, step, step_began, changes_members });
     }
 
     /// Advances the transfer and the preparation for a shutdown, if they are under way.
-    pub(crate) fn advance_transfer(&mut self) {
-        if self.ctx.wanted.is_some() {
-            self.begin_change_if_due();
+    pub(crate) fn advance(&mut self, ctx: &mut Context, election: &mut Election) {
+        if ctx.wanted.is_some() {
+            self.begin_change_if_due(ctx, election);
         }
-        if !self.transfers.is_active() {
+        if !self.is_active() {
             return;
         }
-        if let Some(attempt) = self.transfers.attempt
-            && let Some(result) = self.advance_attempt(attempt)
+        if let Some(attempt) = self.attempt
+            && let Some(result) = self.advance_attempt(ctx, election, attempt)
         {
-            self.transfers.clients.resume();
-            self.transfers.attempt = None;
+            self.clients.resume();
+            self.attempt = None;
             if attempt.changes_members {
-                self.end_change();
+                self.end_change(ctx);
             } else {
-                self.transfers.result = Some(result);
+                self.result = Some(result);
             }
         }
-        self.advance_closing();
-        if self.transfers.is_active() && self.ctx.halt.is_none() {
-            self.transfers.query_members(&self.ctx);
+        self.advance_closing(ctx, election);
+        if self.is_active() && ctx.halt.is_none() {
+            self.query_members(ctx);
         }
     }
 
     /// Returns the result once the attempt has ended.
-    fn advance_attempt(&mut self, attempt: Attempt) -> Option<Result<MemberId, TransferError>> {
+    fn advance_attempt(
+        &mut self,
+        ctx: &mut Context,
+        election: &mut Election,
+        attempt: Attempt,
+    ) -> Option<Result<MemberId, TransferError>> {
         if matches!(attempt.step, Step::Election(_)) {
-            return self.election_result(&attempt);
+            return Self::election_result(ctx, election, &attempt);
         }
-        if !self.leads() || self.ctx.leadership.term != attempt.term {
+        if !election.leads() || ctx.leadership.term != attempt.term {
             // The next leader announces itself to the clients, which ends their pause.
-            self.transfers.clients.forget();
+            self.clients.forget();
             return Some(Err(TransferError::LeadershipLost));
         }
-        match self.transfers.next_step(&self.ctx, &attempt) {
+        match self.next_step(ctx, &attempt) {
             Ok(step) if step == attempt.step => {}
-            Ok(step) => self.enter_step(attempt, step),
+            Ok(step) => self.enter_step(ctx, election, attempt, step),
             Err(error) => return Some(Err(error)),
         }
         None
     }
 
-    fn enter_step(&mut self, attempt: Attempt, step: Step) {
-        let Self { ctx, transfers, .. } = self;
-        transfers.attempt = Some(Attempt { step, step_began: ctx.mono(), ..attempt });
+    fn enter_step(
+        &mut self,
+        ctx: &mut Context,
+        election: &mut Election,
+        attempt: Attempt,
+        step: Step,
+    ) {
+        self.attempt = Some(Attempt { step, step_began: ctx.mono(), ..attempt });
         match step {
-            Step::Search => transfers.clients.resume(),
-            Step::Announce(_) => transfers.clients.announce(&ctx.state.sessions),
-            Step::Pause(_) => transfers.clients.pause(&ctx.state.sessions),
+            Step::Search => self.clients.resume(),
+            Step::Announce(_) => self.clients.announce(&ctx.state.sessions),
+            Step::Pause(_) => self.clients.pause(&ctx.state.sessions),
             Step::Drain(_) => {}
-            Step::Election(successor) => self.hand_over(successor),
+            Step::Election(successor) => self.hand_over(ctx, election, successor),
         }
     }
 
     /// Sends the id of the successor to all other members, and steps down.
-    fn hand_over(&mut self, successor: MemberId) {
-        let Self { ctx, transfers, .. } = self;
+    fn hand_over(&mut self, ctx: &mut Context, election: &mut Election, successor: MemberId) {
         let term = ctx.leadership.term;
         let message = HandOver {
             leadership_term_id: term.0,
             leader_member_id: ctx.id().0,
             successor_member_id: successor.0,
         };
-        ctx.members.receivers().for_each(|to| transfers.send(to, message));
-        transfers.count += u64::from(successor != ctx.id());
-        transfers.tried.extend(transfers.closing.map(|_| successor));
-        transfers.last_hand_over = Some((term, ctx.mono()));
-        transfers.survey = Survey::new(ctx.mono());
-        transfers.clients.forget();
+        ctx.members.receivers().for_each(|to| self.send(to, message));
+        self.count += u64::from(successor != ctx.id());
+        self.tried.extend(self.closing.map(|_| successor));
+        self.last_hand_over = Some((term, ctx.mono()));
+        self.survey = Survey::new(ctx.mono());
+        self.clients.forget();
         ctx.expect_successor(successor, term, successor == ctx.id());
-        self.election = election::restart(ctx);
+        *election = election::restart(ctx);
     }
 
     /// Stops following the leader that has stepped down, and lets its successor become candidate
     /// first.
-    fn on_hand_over(&mut self, message: &HandOver) {
-        let ctx = &mut self.ctx;
+    fn on_hand_over(ctx: &mut Context, election: &mut Election, message: &HandOver) {
         let term = LeadershipTermId(message.leadership_term_id);
         let successor = MemberId(message.successor_member_id);
         let is_current = term >= ctx.leadership.term && ctx.control.termination.is_none();
@@ -440,26 +456,30 @@ impl Consensus {
         let changes_members = ctx.joiners().next().is_none();
         ctx.expect_successor(successor, term, changes_members);
         let is_own_leader = ctx.leadership.leader == Some(MemberId(message.leader_member_id));
-        if is_own_leader && matches!(self.election, Election::Follower(_)) {
-            self.election = election::restart(ctx);
+        if is_own_leader && matches!(election, Election::Follower(_)) {
+            *election = election::restart(ctx);
         }
     }
 
     /// The result of the election after the hand-over; `None` until this member and the new leader
     /// have completed that election. A follower completes it first. The leader completes it by
     /// appending the first entry of its term, and accepts requests only from then on.
-    fn election_result(&self, attempt: &Attempt) -> Option<Result<MemberId, TransferError>> {
-        let base = self.ctx.log.terms.base_of(self.ctx.leadership.term);
-        if attempt.changes_members && self.ctx.is_retired() {
-            return Some(Ok(self.ctx.id()));
+    fn election_result(
+        ctx: &Context,
+        election: &Election,
+        attempt: &Attempt,
+    ) -> Option<Result<MemberId, TransferError>> {
+        let base = ctx.log.terms.base_of(ctx.leadership.term);
+        if attempt.changes_members && ctx.is_retired() {
+            return Some(Ok(ctx.id()));
         }
-        let is_election_complete = self.election.state() == ElectionState::Closed
-            && base.is_some_and(|base| self.ctx.log.committed() > base);
-        let Some(leader) = self.ctx.leadership.leader.filter(|_| is_election_complete) else {
-            let is_late = attempt.step_began + ELECTION_TIMEOUT <= self.ctx.mono();
+        let is_election_complete = election.state() == ElectionState::Closed
+            && base.is_some_and(|base| ctx.log.committed() > base);
+        let Some(leader) = ctx.leadership.leader.filter(|_| is_election_complete) else {
+            let is_late = attempt.step_began + ELECTION_TIMEOUT <= ctx.mono();
             return is_late.then_some(Err(TransferError::NoNewLeader));
         };
-        let is_wanted = leader != self.ctx.id() && attempt.requested.is_none_or(|id| id == leader);
+        let is_wanted = leader != ctx.id() && attempt.requested.is_none_or(|id| id == leader);
         Some(if is_wanted { Ok(leader) } else { Err(TransferError::OtherLeader) })
     }
 }
