@@ -1,8 +1,23 @@
 //! The state of a member that all phases of [`Election`](crate::election::Election) share.
 
+pub(crate) mod apply;
+mod background_snapshot;
+pub(crate) mod candidacy;
+pub(crate) mod clocks;
 pub(crate) mod digest;
-mod invariants;
+mod heartbeat_pauses;
+pub(crate) mod holes;
+pub(crate) mod invariants;
+pub(crate) mod leadership;
+mod markers;
+pub(crate) mod members;
+pub(crate) mod older_copy;
+pub(crate) mod own_log;
 pub(crate) mod random;
+mod snapshots;
+pub(crate) mod succession;
+pub(crate) mod voters;
+pub(crate) mod votes;
 pub(crate) mod waits;
 
 use alloc::vec::Vec;
@@ -10,25 +25,25 @@ use alloc::vec::Vec;
 use wire::position::Position;
 use wire::time::{Nanos, Now};
 
+use crate::context::candidacy::Electorate;
+use crate::context::clocks::ClockWatch;
+use crate::context::holes::Holes;
+use crate::context::leadership::Leadership;
+use crate::context::members::Members;
+use crate::context::older_copy::Reminders;
+use crate::context::own_log::Log;
+use crate::context::voters::Wanted;
+use crate::context::votes::Votes;
 use crate::context::waits::{FailedCopies, Wait, Waits};
-use crate::election::candidacy::Electorate;
-use crate::election::leadership::Leadership;
-use crate::election::votes::Votes;
 use crate::fingerprints::Recorder;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::action::{ActionQueues, ArchiveAction, Persist, ServiceAction};
 use crate::interface::config::Config;
-use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::interface::message::{CanvassPosition, PeerMessage};
-use crate::log::clock::watch::ClockWatch;
-use crate::log::loss::Loss;
-use crate::log::older_copy::Reminders;
-use crate::log::own_log::Log;
+use crate::log::Loss;
 use crate::log::term::{Incoherent, TermRecord, TermTable};
-use crate::membership::change::Wanted;
-use crate::membership::member::Members;
 use crate::membership::{KnownMemberships, Membership};
 use crate::progress::Progress;
-use crate::repair::Holes;
 use crate::snapshot::recovery::Recovery;
 use crate::state::ReplicatedState;
 use crate::state::control::{Control, ModuleState};
@@ -170,7 +185,7 @@ pub(crate) struct Context {
     pub(crate) out: ActionQueues,
     pub(crate) counters: Counters,
     pub(crate) halt: Option<Halt>,
-    checked: Option<invariants::Checked>,
+    pub(crate) checked: Option<invariants::Checked>,
 }
 
 impl Context {

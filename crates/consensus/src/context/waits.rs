@@ -3,11 +3,11 @@
 use wire::position::Position;
 use wire::time::Nanos;
 
+use crate::context::heartbeat_pauses::HeartbeatPauses;
 use crate::context::random::Random;
-use crate::election::ElectionState;
-use crate::election::heartbeat_pauses::HeartbeatPauses;
+use crate::id::LeadershipTermId;
 use crate::interface::config::Timeouts;
-use crate::interface::id::LeadershipTermId;
+use crate::interface::election_state::ElectionState;
 
 /// A timeout doubles with each failed election, at most this many times.
 const FAILURES_MAX: u32 = 5;

@@ -6,14 +6,14 @@ use wire::time::Nanos;
 use super::{Election, canvass, leader};
 use crate::context::Context;
 use crate::context::digest::DigestWriter;
+use crate::context::leadership::Role;
+use crate::context::members::Member;
 use crate::context::waits::{Wait, is_due};
-use crate::election::leadership::Role;
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::election::loss;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::input::Input;
 use crate::interface::message::{PeerMessage, RequestVote, Vote};
-use crate::log::loss;
 use crate::membership::Membership;
-use crate::membership::member::Member;
 
 /// This member has requested votes.
 #[derive(Clone, Debug)]

@@ -11,13 +11,13 @@ use super::nomination::Nominate;
 use super::truncation::Truncation;
 use super::{Election, ballot, follower};
 use crate::context::digest::DigestWriter;
+use crate::context::leadership::{Role, VerifiedLeader};
+use crate::context::own_log::Log;
 use crate::context::waits::{Wait, is_due};
 use crate::context::{Context, Halt};
-use crate::election::leadership::{Role, VerifiedLeader};
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::input::Input;
 use crate::interface::message::{NewLeadershipTerm, PeerMessage};
-use crate::log::own_log::Log;
 use crate::log::term::TermTable;
 
 /// Reports the log of this member and waits for a leader.

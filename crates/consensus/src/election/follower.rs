@@ -14,16 +14,18 @@ use wire::time::Nanos;
 
 use super::join::{Join, advance_services};
 use super::replay::{Replay, ReplayProgress};
-use super::{Election, ElectionState, ballot, canvass, restart};
+use super::{Election, ballot, canvass, restart};
 use crate::context::Context;
 use crate::context::waits::{Pace, Wait, is_due, is_heartbeat_due};
+use crate::election::loss;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::action::ArchiveAction;
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::interface::election_state::ElectionState;
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::{AppendPosition, CatchupPosition, PeerMessage};
-use crate::log::loss;
 use crate::progress::ProgressRule;
 use crate::state::control::ModuleState;
+use older_terms::OlderTerms;
 
 mod adoption;
 mod digest;
@@ -31,7 +33,6 @@ mod older_terms;
 mod silence;
 
 pub(crate) use adoption::adopt;
-use older_terms::OlderTerms;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -14,17 +14,19 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use super::replay::{Replay, ReplayProgress};
-use super::{Election, ElectionState, canvass, restart};
+use super::{Election, canvass, restart};
 use crate::context::Context;
 use crate::context::digest::DigestWriter;
 use crate::context::waits::{Pace, Wait, is_due, is_heartbeat_due};
+use crate::id::{LeadershipTermId, MemberId};
+use crate::interface::action::{ArchiveAction, ServiceAction};
+use crate::interface::election_state::ElectionState;
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::{
     AppendPosition, CanvassPosition, CatchupPosition, CommitPosition, NewLeadershipTerm,
     PeerMessage, StopCatchup,
 };
 use crate::state::control::{ModuleState, Toggle};
-use crate::{ArchiveAction, LeadershipTermId, MemberId, ServiceAction};
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -4,61 +4,37 @@
 //! states: [`Election::state`] returns the state that the counter shows during a phase.
 
 pub(crate) mod ballot;
-pub(crate) mod candidacy;
 pub(crate) mod canvass;
 pub(crate) mod follower;
-pub(crate) mod heartbeat_pauses;
+mod invariants;
 mod join;
 pub(crate) mod leader;
-pub(crate) mod leadership;
+pub(crate) mod loss;
 mod nomination;
+pub(crate) mod older_copy;
+pub(crate) mod publish;
 pub(crate) mod replay;
 pub(crate) mod truncation;
-pub(crate) mod votes;
 
 use alloc::collections::BTreeSet;
 
+use wire::cluster::progress::MemberCondition;
 use wire::position::Position;
 use wire::time::Nanos;
 
 use crate::context::digest::DigestWriter;
+use crate::context::leadership::Role;
 use crate::context::{Context, Halt};
-use crate::election::leadership::Role;
+use crate::id::MemberId;
+use crate::interface::election_state::ElectionState;
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::PeerMessage;
-use crate::log::loss;
 use ballot::{CandidateBallot, FollowerBallot};
 use canvass::Canvass;
 use follower::Follower;
 use leader::Leader;
 use nomination::Nominate;
 use truncation::Truncation;
-
-/// Election state with Aeron's names and numbers (counter type 207).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs)] // Aeron's names.
-pub enum ElectionState {
-    /// The log of the last term is being closed, or the services have not started yet.
-    Init = 0,
-    Canvass = 1,
-    Nominate = 2,
-    CandidateBallot = 3,
-    FollowerBallot = 4,
-    LeaderLogReplication = 5,
-    LeaderReplay = 6,
-    LeaderInit = 7,
-    LeaderReady = 8,
-    FollowerLogReplication = 9,
-    FollowerReplay = 10,
-    FollowerCatchupInit = 11,
-    FollowerCatchupAwait = 12,
-    FollowerCatchup = 13,
-    FollowerLogInit = 14,
-    FollowerLogAwait = 15,
-    FollowerReady = 16,
-    /// No election runs: the member leads or follows, or it has halted.
-    Closed = 17,
-}
 
 /// The current phase. `Leader` and `Follower` begin during the election, and continue after it for
 /// as long as the member leads or follows.
@@ -305,4 +281,16 @@ fn is_from_member(ctx: &Context, message: &PeerMessage) -> bool {
         PeerMessage::TerminationPosition(_) => return true,
     };
     ctx.members.is_peer(sender)
+}
+
+impl Context {
+    /// As the leader: whether a member has the log and keeps up with it.
+    pub(crate) fn is_sound(&self, id: MemberId, election: &Election) -> bool {
+        let condition = match self.members.get(id) {
+            Some(_) if id == self.id() => self.own_condition(election),
+            Some(member) => self.condition_of(member),
+            None => MemberCondition::Unknown,
+        };
+        condition == MemberCondition::Sound
+    }
 }

@@ -5,9 +5,9 @@ use wire::position::Position;
 use super::{Election, canvass};
 use crate::context::Context;
 use crate::context::digest::DigestWriter;
-use crate::interface::id::LeadershipTermId;
+use crate::election::loss;
+use crate::id::LeadershipTermId;
 use crate::interface::input::{ArchiveInput, Input};
-use crate::log::loss;
 
 /// The archive truncates our recording; `Truncated` ends this phase.
 #[derive(Clone, Debug)]

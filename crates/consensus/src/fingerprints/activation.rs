@@ -2,7 +2,7 @@
 
 use wire::time::Nanos;
 
-use crate::interface::id::MemberId;
+use crate::id::MemberId;
 
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(100);
 /// A longer time between two checks counts only this much: the leader has seen nothing in it.

@@ -12,7 +12,7 @@ use wire::time::Nanos;
 use super::FingerprintRule;
 use super::activation::{Awaited, FormatOptions, Wait};
 use super::votes::{Doubt, Votes};
-use crate::interface::id::MemberId;
+use crate::id::MemberId;
 
 /// The time between markers under load, while no output waits for them.
 const INTERVAL: Nanos = Nanos::from_secs(1);

@@ -9,7 +9,7 @@ use wire::time::Nanos;
 
 use super::FingerprintRule;
 use super::activation::Survey;
-use crate::interface::id::MemberId;
+use crate::id::MemberId;
 
 /// After this time without a report, a member may be down or have another program.
 const LIFETIME: Nanos = Nanos::from_secs(1);

@@ -20,11 +20,9 @@ use wire::cluster::fingerprint::FingerprintMessage;
 use wire::cluster::transfer::{MemberTransfer, TransferNotice};
 use wire::position::Position;
 
-use crate::interface::id::{
-    ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId,
-};
+use crate::id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId};
 use crate::interface::message::PeerMessage;
-use crate::log::loss::Loss;
+use crate::log::Loss;
 use crate::membership::KnownMemberships;
 
 /// How the agent answers an action.

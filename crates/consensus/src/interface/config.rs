@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use wire::time::Nanos;
 
-use crate::interface::id::MemberId;
+use crate::id::MemberId;
 
 /// The unit of timestamps in the log, which must be the same on all members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use wire::cluster::transfer::{MemberTransfer, TransferAck};
 use wire::position::Position;
 
 use crate::fingerprints::FormatOptions;
-use crate::interface::id::{
+use crate::id::{
     ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId,
 };
 use crate::interface::message::PeerMessage;
@@ -425,6 +425,29 @@ impl Input<'_> {
             _ => PositionUpdate::None,
         }
     }
+}
+
+/// Header of a session message in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionHeader {
+    /// The leader's term.
+    pub leadership_term_id: LeadershipTermId,
+    /// The session.
+    pub session: ClusterSessionId,
+    /// Cluster time at which the message is appended, in units of `Config::time_unit`.
+    pub timestamp: i64,
+}
+
+/// What to do with a session message of the ingress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admit {
+    /// Append the message after this header, then call [`crate::Consensus::appended`].
+    Append(SessionHeader),
+    /// Drop the message without an answer, as Aeron does. Either the message has another term, or
+    /// its session is not open, or this member does not lead.
+    Drop,
+    /// Leave the message in the ingress image: nothing may be appended now.
+    Wait,
 }
 
 #[cfg(test)]

@@ -9,9 +9,7 @@ use alloc::string::String;
 
 use wire::position::Position;
 
-use crate::context::digest::DigestWriter;
-use crate::interface::id::{LeadershipTermId, MemberId, RecordingId};
-use crate::snapshot::report::SnapshotPosition;
+use crate::id::{LeadershipTermId, MemberId, RecordingId};
 
 /// A message of the consensus stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,95 +197,30 @@ impl PeerMessage {
                 | Self::NewLeadershipTerm(_)
         )
     }
-
-    /// Adds the message to a digest of the model check: its template id, then the fields.
-    /// Timestamps, recording ids, `is_startup` and the catch-up endpoint are left out, because no
-    /// decision in the model depends on them.
-    pub(crate) fn write_digest(&self, writer: &mut DigestWriter<'_>) {
-        match self {
-            Self::CanvassPosition(m) => {
-                writer.word(50);
-                writer.term(m.log_leadership_term_id);
-                writer.position(m.log_position);
-                // The leadership term is left out, because receivers do not use it.
-                writer.member(m.follower_member_id);
-            }
-            Self::RequestVote(m) => {
-                writer.word(51);
-                writer.term(m.log_leadership_term_id);
-                writer.position(m.log_position);
-                writer.term(m.candidate_term_id);
-                writer.member(m.candidate_member_id);
-            }
-            Self::Vote(m) => {
-                writer.word(52);
-                writer.term(m.candidate_term_id);
-                writer.term(m.log_leadership_term_id);
-                writer.position(m.log_position);
-                writer.member(m.candidate_member_id);
-                writer.member(m.follower_member_id);
-                writer.flag(m.vote);
-            }
-            Self::NewLeadershipTerm(m) => m.write_digest(writer),
-            Self::AppendPosition(m) => {
-                writer.word(54);
-                writer.term(m.leadership_term_id);
-                writer.position(m.log_position);
-                writer.member(m.follower_member_id);
-                writer.flag(m.is_catchup);
-            }
-            Self::CommitPosition(m) => {
-                writer.word(55);
-                writer.term(m.leadership_term_id);
-                writer.position(m.log_position);
-                writer.member(m.leader_member_id);
-            }
-            Self::CatchupPosition(m) => {
-                writer.word(56);
-                writer.term(m.leadership_term_id);
-                writer.position(m.log_position);
-                writer.member(m.follower_member_id);
-            }
-            Self::StopCatchup(m) => {
-                writer.word(57);
-                writer.term(m.leadership_term_id);
-                writer.member(m.follower_member_id);
-            }
-            Self::TerminationPosition(m) => {
-                writer.word(75);
-                writer.term(m.leadership_term_id);
-                writer.position(m.log_position);
-            }
-            Self::SnapshotPosition(m) => {
-                // The template id is that of `AppendPosition`. To tell the two apart, this word is
-                // 540 plus the state.
-                writer.word(540 + m.state as i64);
-                writer.term(m.leadership_term_id);
-                writer.position(m.log_position);
-                writer.member(m.follower_member_id);
-            }
-            Self::TerminationAck(m) => {
-                writer.word(76);
-                writer.term(m.leadership_term_id);
-                writer.position(m.log_position);
-                writer.member(m.member_id);
-            }
-        }
-    }
 }
 
-impl NewLeadershipTerm {
-    fn write_digest(&self, writer: &mut DigestWriter<'_>) {
-        writer.word(53);
-        writer.term(self.log_leadership_term_id);
-        writer.maybe_term(self.next_leadership_term_id);
-        writer.maybe_position(self.next_term_base_log_position);
-        writer.maybe_position(self.next_log_position);
-        writer.term(self.leadership_term_id);
-        writer.position(self.term_base_log_position);
-        writer.position(self.log_position);
-        writer.member(self.leader_member_id);
-        writer.word(i64::from(self.log_session_id));
-        writer.maybe_position(self.commit_position);
-    }
+/// State of a snapshot on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SnapshotState {
+    /// The services or the module are writing it.
+    UnderWay,
+    /// All parts are recorded. After a restart this member begins with this snapshot.
+    Recorded,
+    /// A part failed. After a restart this member begins with an older snapshot.
+    Failed,
+}
+
+/// The state of a snapshot on a follower. On the wire this is an append position (template 54) with
+/// additional flag bits. A leader that does not know these bits reads only the append position,
+/// which is correct: the follower has recorded the log up to the snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SnapshotPosition {
+    /// The follower's term.
+    pub leadership_term_id: LeadershipTermId,
+    /// Position of the snapshot.
+    pub log_position: Position,
+    /// The sender.
+    pub follower_member_id: MemberId,
+    /// State of the snapshot on the follower.
+    pub state: SnapshotState,
 }

@@ -3,8 +3,8 @@
 pub(crate) mod action;
 pub(crate) mod close_reason;
 pub(crate) mod config;
+pub(crate) mod election_state;
 pub(crate) mod event;
-pub(crate) mod id;
 pub(crate) mod input;
 pub(crate) mod message;
-pub(crate) mod status;
+pub(crate) mod transfer_error;

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use wire::position::Position;
 
-use crate::interface::id::LeadershipTermId;
+use crate::id::LeadershipTermId;
 
 /// One TERM entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use wire::cluster::identity::{ForkCause, LogIdentity};
 use wire::position::Position;
 
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 use crate::membership::{Incarnation, KnownMemberships};
 
 /// What a directory has stored about the identity of its log.

@@ -35,12 +35,11 @@
 
 pub(crate) mod change;
 pub(crate) mod identity;
-pub(crate) mod member;
 pub(crate) mod new_disk;
 
 use alloc::vec::Vec;
 
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 
 /// Maximum number of proposed memberships that are not settled. If there are this many, proposals
 /// with the same members and directories are merged before another one is added. If there is still

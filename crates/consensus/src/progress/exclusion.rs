@@ -14,7 +14,8 @@ use super::lag::Standstill;
 use super::reports::has_flag;
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::{Consensus, MemberId};
+use crate::id::MemberId;
+use crate::machine::Consensus;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Exclusion {

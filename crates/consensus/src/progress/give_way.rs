@@ -7,14 +7,14 @@ use wire::time::Nanos;
 use super::ProgressRule;
 use super::lag::Others;
 use super::reports::has_flag;
-use crate::Consensus;
 use crate::context::Context;
+use crate::context::members::Member;
 use crate::context::waits::Wait;
 use crate::election::leader::Leader;
 use crate::election::{self, Election};
-use crate::interface::id::LeadershipTermId;
+use crate::id::LeadershipTermId;
 use crate::log::term::TermRecord;
-use crate::membership::member::Member;
+use crate::machine::Consensus;
 
 /// In the long run, a member gives way for a cause that clients can bring about once in this time.
 const CLIENT_CAUSE_INTERVAL: Nanos = Nanos::from_secs(30);

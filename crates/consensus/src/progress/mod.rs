@@ -23,18 +23,19 @@ use wire::cluster::progress::{MemberCondition, ProgressReport, Rank, StallCause}
 use wire::position::Position;
 use wire::time::{Nanos, Now};
 
-pub use reports::PeerProgress;
-
-use crate::Consensus;
-use crate::Status;
 use crate::context::waits::Wait;
-use crate::election::{Election, ElectionState};
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::election::Election;
+use crate::id::{LeadershipTermId, MemberId};
+use crate::interface::election_state::ElectionState;
+use crate::machine::Consensus;
+use crate::machine::status::Status;
 use exclusion::Exclusion;
 use give_way::{ClientCauses, GaveWay};
 use precedence::Leaderless;
 use reports::Received;
 use stall::Measures;
+
+pub use reports::PeerProgress;
 
 /// What the agent sees of this member, beyond the inputs of the core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,10 +9,10 @@ use wire::time::Nanos;
 use super::reports::has_flag;
 use super::{ProgressRule, is_in_service};
 use crate::context::Context;
+use crate::context::members::Member;
 use crate::context::waits::Wait;
 use crate::election::Election;
-use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::membership::member::Member;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::membership::{Membership, Seat};
 
 /// A fault of a link or a disk often shows only while a member leads. So after a member has given

@@ -10,15 +10,14 @@ use wire::cluster::progress::{
 use wire::time::{Nanos, Now};
 
 use super::is_in_service;
-use crate::Consensus;
-use crate::Status;
 use crate::context::Context;
+use crate::context::leadership::Role;
+use crate::context::members::Member;
 use crate::context::waits::{Wait, is_heartbeat_due};
-use crate::election::leadership::Role;
-use crate::election::{self, Election};
-use crate::interface::id::MemberId;
-use crate::log::older_copy;
-use crate::membership::member::Member;
+use crate::election::{self, Election, older_copy};
+use crate::id::MemberId;
+use crate::machine::Consensus;
+use crate::machine::status::Status;
 
 /// The last report of a member.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ use super::lag::{Deficit, Lag, Others, Standstill};
 use crate::context::Context;
 use crate::context::waits::Wait;
 use crate::election::Election;
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 use crate::state::control::ModuleState;
 
 /// Redirects that are further apart than this are not attempts of one client. Aeron's clients try

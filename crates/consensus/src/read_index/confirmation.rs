@@ -9,7 +9,7 @@ use wire::cluster::query::{
 use wire::time::Nanos;
 
 use super::{RETRY_INTERVAL, ReadContext, ReadRole};
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 use crate::membership::{Incarnation, Seat};
 
 /// Maximum number of waiting requests. Further ones are dropped, and their senders repeat them.

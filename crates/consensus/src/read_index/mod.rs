@@ -30,12 +30,11 @@ use wire::cluster::query::{
     LeadershipConfirmation, MemberRead, ReadPositionRequest, ReadPositionResponse,
 };
 use wire::position::Position;
-use wire::time::{Nanos, Now};
+use wire::time::Nanos;
 
-use crate::Consensus;
 use crate::context::Context;
 use crate::election::Election;
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 use crate::membership::{Membership, Seat};
 use confirmation::Confirmations;
 
@@ -66,38 +65,8 @@ enum ReadRole<'a> {
     Neither,
 }
 
-impl Consensus {
-    /// Called when a query has arrived. [`crate::Status::read_position`] takes the ticket.
-    pub const fn admit_query(&mut self) -> ReadTicket {
-        self.reads.take_ticket()
-    }
-
-    pub(crate) fn on_read_message(&mut self, message: &MemberRead, now: Nanos) {
-        // A follower can answer its queries only once it knows the commit position, so a leader
-        // sends the next one early.
-        self.ctx.leadership.is_commit_awaited = true;
-        let Self { ctx, election, reads, reply, .. } = self;
-        // Only the leader's probes have a reply, and the newest round confirms the earlier ones.
-        let keep = |to, message: &MemberRead| *reply = Some((to, *message));
-        reads.on_message(&ReadContext::new(ctx, election), message, now, keep);
-    }
-
-    /// Calls `send` for each message about read positions that is due. `send` may drop a message.
-    /// Returns the time at which the next call is due.
-    pub fn drain_read_messages(
-        &mut self,
-        now: Now,
-        mut send: impl FnMut(MemberId, &MemberRead),
-    ) -> Nanos {
-        if let Some((to, message)) = self.reply.take() {
-            send(to, &message);
-        }
-        self.reads.advance(&ReadContext::new(&self.ctx, &self.election), now.mono, send)
-    }
-}
-
 impl<'a> ReadContext<'a> {
-    fn new(ctx: &'a Context, election: &Election) -> Self {
+    pub(crate) fn new(ctx: &'a Context, election: &Election) -> Self {
         let term = ctx.leadership.term;
         let role = match (election, &ctx.electorate.membership, ctx.leadership.leader) {
             _ if ctx.halt.is_some() || ctx.votes.promised() > term => ReadRole::Neither,

@@ -21,19 +21,14 @@
 
 use alloc::collections::VecDeque;
 
-use wire::cluster::retention::{ACCEPTS_SNAPSHOT_COMMANDS, follower_snapshot_flags};
+use wire::cluster::retention::ACCEPTS_SNAPSHOT_COMMANDS;
 use wire::position::Position;
 
-use crate::Consensus;
-use crate::context::Context;
-use crate::interface::action::{ArchiveAction, Outcome, ServiceAction};
-use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::interface::input::{ArchiveInput, Input};
-use crate::state::control::ModuleState;
-use crate::state::service::Barrier;
+use crate::id::LeadershipTermId;
+use crate::interface::action::{Outcome, ServiceAction};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
+pub(crate) enum Stage {
     /// Module and services read the log as on every other member.
     #[default]
     Live,
@@ -61,15 +56,15 @@ pub(crate) struct FollowerSnapshot {
     pub(crate) appended: Option<Position>,
     /// Set if the current input is a snapshot request for this member: the log position at which
     /// the request ends, and the request's term.
-    received: Option<(Position, LeadershipTermId)>,
+    pub(crate) received: Option<(Position, LeadershipTermId)>,
     /// Whether all services accepted snapshot commands when they last joined a log.
-    services_accept: bool,
-    stage: Stage,
-    commands: VecDeque<ServiceAction>,
+    pub(crate) services_accept: bool,
+    pub(crate) stage: Stage,
+    pub(crate) commands: VecDeque<ServiceAction>,
     /// Number of snapshots that this member has recorded alone since its start.
     pub(crate) count: u64,
     /// Whether an election has cancelled a snapshot that has not ended yet.
-    is_abandoned: bool,
+    pub(crate) is_abandoned: bool,
     /// See [`Input::SnapshotOverdue`].
     pub(crate) is_overdue: bool,
 }
@@ -127,7 +122,7 @@ impl FollowerSnapshot {
     }
 
     /// Cancels the snapshot at `position`, if it is being written.
-    fn cancel(&mut self, position: Position) {
+    pub(crate) fn cancel(&mut self, position: Position) {
         if self.stage == (Stage::Writing { is_cancelled: false }) {
             self.stage = Stage::Writing { is_cancelled: true };
             self.commands.push_back(ServiceAction::CancelSnapshot(position));
@@ -140,102 +135,5 @@ impl FollowerSnapshot {
         self.cancel(position);
         self.is_abandoned |= self.is_writing();
         (self.stage, self.flags_to_append, self.appended) = (Stage::Live, None, None);
-    }
-}
-
-impl Context {
-    /// Called for a snapshot request with flags, which ends at `position`.
-    pub(crate) fn on_flagged_snapshot(
-        &mut self,
-        position: Position,
-        term: LeadershipTermId,
-        flags: i32,
-    ) {
-        if follower_snapshot_flags(self.id().0) == Some(flags) {
-            self.control.follower_snapshot.received = Some((position, term));
-        }
-    }
-
-    /// Whether the election goes on without the services, which are busy with a snapshot.
-    pub(crate) fn is_held_by_snapshot(&self) -> bool {
-        let own = &self.control.follower_snapshot;
-        own.is_overdue
-            && match self.control.state {
-                ModuleState::Init => true,
-                ModuleState::Snapshot => {
-                    own.is_abandoned && self.state.services.awaits(Barrier::Snapshot)
-                }
-                _ => false,
-            }
-    }
-
-    /// Where this follower joins the log of its leader, and later how far it has got there.
-    pub(crate) const fn followed_position(&self) -> Position {
-        match self.control.follower_snapshot.is_recording_only() {
-            true => self.log.recorded,
-            false => self.log.position,
-        }
-    }
-
-    #[inline]
-    pub(crate) fn can_snapshot_alone(&self, follows: bool) -> bool {
-        let own = &self.control.follower_snapshot;
-        follows
-            && self.control.state == ModuleState::Active
-            && self.control.termination.is_none()
-            && self.loss.is_none()
-            && own.services_accept
-            && !own.blocks_reading()
-    }
-
-    /// Takes the next step after `input` was handled. `follows` means that this member is a
-    /// follower whose election is complete.
-    pub(crate) fn advance_follower_snapshot(&mut self, input: &Input<'_>, follows: bool) {
-        self.control.follower_snapshot.is_abandoned &= self.control.state == ModuleState::Snapshot;
-        if let Some((position, term)) = self.control.follower_snapshot.received.take()
-            && self.can_snapshot_alone(follows)
-        {
-            self.control.state = ModuleState::Snapshot;
-            self.control.follower_snapshot.stage = Stage::Writing { is_cancelled: false };
-            self.control
-                .follower_snapshot
-                .commands
-                .push_back(ServiceAction::TakeSnapshot(position));
-            self.begin_snapshot(position, term);
-        }
-        let from = self.log.position;
-        self.control.follower_snapshot.stage = match (self.control.follower_snapshot.stage, input) {
-            (Stage::Writing { .. }, _) if self.control.is_running() => {
-                self.out.archive(ArchiveAction::StartReplay { from, to: Position(i64::MAX) });
-                Stage::Opening
-            }
-            // Cancels the snapshot, because the leader waits only a limited time for its followers
-            // to terminate.
-            (Stage::Writing { .. }, _) if self.control.termination.is_some() => {
-                return self.control.follower_snapshot.cancel(from);
-            }
-            (Stage::Opening, &Input::Archive(ArchiveInput::ImageJoined { session_id, .. })) => {
-                let (to, is_startup, is_leader) = (None, false, false);
-                self.join_log(ServiceAction::JoinLog {
-                    from,
-                    to,
-                    session_id,
-                    is_startup,
-                    is_leader,
-                });
-                Stage::Joining
-            }
-            (Stage::Joining, _) if self.state.services.is_joined() => Stage::Replaying,
-            _ => return,
-        };
-    }
-}
-
-impl Consensus {
-    /// Has no effect unless this member leads, and the flags of a request can name the follower.
-    pub(crate) fn request_follower_snapshot(&mut self, follower: MemberId) {
-        let flags = follower_snapshot_flags(follower.0).filter(|_| self.leads());
-        let request = &mut self.ctx.control.follower_snapshot;
-        (request.flags_to_append, request.appended) = (flags, None);
     }
 }

@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use wire::position::Position;
 
-use crate::interface::id::{LeadershipTermId, RecordingId};
-use crate::log::loss::Loss;
+use crate::id::{LeadershipTermId, RecordingId};
+use crate::log::Loss;
 use crate::log::term::TermRecord;
 use crate::membership::{Incarnation, KnownMemberships};
 

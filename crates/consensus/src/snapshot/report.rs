@@ -19,67 +19,26 @@ use alloc::vec::Vec;
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::context::Context;
-use crate::context::waits::Wait;
-use crate::election::leadership::Role;
-use crate::interface::id::{LeadershipTermId, MemberId, RecordingId};
-use crate::interface::input::Input;
-use crate::interface::message::PeerMessage;
+use crate::id::{LeadershipTermId, MemberId, RecordingId};
+use crate::interface::event::SnapshotResult;
+use crate::interface::message::SnapshotState;
 
 /// How many times a follower sends its result to the leader, because messages may be lost. With
 /// Aeron's default heartbeat interval of 200 ms this takes 5 s.
 const REPEATS: u32 = 25;
 /// How long the leader waits for a member that has never reported a snapshot. After that the member
 /// counts as one that sends no reports.
-const FIRST_REPORT_TIMEOUT: Nanos = Nanos::from_secs(2);
+pub(crate) const FIRST_REPORT_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// How long the leader waits for the remaining members once the result is certain and its own
 /// snapshot has ended. Their reports then only decide whether the result lists them as missing.
 const REMAINDER_TIMEOUT: Nanos = Nanos::from_secs(5);
-
-/// State of a snapshot on one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SnapshotState {
-    /// The services or the module are writing it.
-    UnderWay,
-    /// All parts are recorded. After a restart this member begins with this snapshot.
-    Recorded,
-    /// A part failed. After a restart this member begins with an older snapshot.
-    Failed,
-}
-
-/// The state of a snapshot on a follower. On the wire this is an append position (template 54) with
-/// additional flag bits. A leader that does not know these bits reads only the append position,
-/// which is correct: the follower has recorded the log up to the snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SnapshotPosition {
-    /// The follower's term.
-    pub leadership_term_id: LeadershipTermId,
-    /// Position of the snapshot.
-    pub log_position: Position,
-    /// The sender.
-    pub follower_member_id: MemberId,
-    /// State of the snapshot on the follower.
-    pub state: SnapshotState,
-}
-
-/// Result of a snapshot in the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotResult {
-    /// Position of the snapshot.
-    pub position: Position,
-    /// Whether a quorum of members has recorded it.
-    pub is_taken: bool,
-    /// Members on which the snapshot failed, and members that are gone. A member that is still
-    /// recording when the leader stops waiting is not among them.
-    pub missing: Vec<MemberId>,
-}
 
 /// Tracks this member's state of the newest snapshot in the log. The leader also tracks the states
 /// that the other members report.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotReports {
-    own: Option<OwnSnapshot>,
-    tally: Option<Tally>,
+    pub(crate) own: Option<OwnSnapshot>,
+    pub(crate) tally: Option<Tally>,
     pub(crate) result: Option<SnapshotResult>,
     is_result_reported: bool,
     /// Members that have reported any snapshot.
@@ -89,9 +48,9 @@ pub(crate) struct SnapshotReports {
 }
 
 #[derive(Clone, Debug)]
-struct OwnSnapshot {
-    position: Position,
-    state: SnapshotState,
+pub(crate) struct OwnSnapshot {
+    pub(crate) position: Position,
+    pub(crate) state: SnapshotState,
     /// The recordings of the services' parts, once all are complete.
     services: Vec<RecordingId>,
     /// Number of snapshots recorded here when this one began.
@@ -104,7 +63,7 @@ struct OwnSnapshot {
 
 /// As the leader: the members' reports about a snapshot.
 #[derive(Clone, Debug)]
-struct Tally {
+pub(crate) struct Tally {
     position: Position,
     began: Nanos,
     /// Since when the result is certain and this member's own snapshot has ended.
@@ -130,7 +89,7 @@ impl SnapshotReports {
     /// the services' parts once all are complete. `count` is the number of snapshots that this
     /// member has recorded since its start. `is_durable` means that all records that this member
     /// has asked to persist, such as the snapshot's entries in the recording log, are on disk.
-    fn update_own(
+    pub(crate) fn update_own(
         &mut self,
         pending: Option<(Position, &[RecordingId])>,
         count: u64,
@@ -170,7 +129,7 @@ impl SnapshotReports {
 
     /// Returns the report to send to the leader now, if one is due, and counts it as sent. `to` is
     /// the leader with its term.
-    fn take_due_report(
+    pub(crate) fn take_due_report(
         &mut self,
         to: (MemberId, LeadershipTermId),
         interval: Nanos,
@@ -189,7 +148,7 @@ impl SnapshotReports {
         Some((own.position, own.state))
     }
 
-    fn on_report(&mut self, member: MemberId, position: Position, state: SnapshotState) {
+    pub(crate) fn on_report(&mut self, member: MemberId, position: Position, state: SnapshotState) {
         if !self.reporting.contains(&member) {
             self.reporting.push(member);
         }
@@ -202,7 +161,7 @@ impl SnapshotReports {
     /// As the leader: counts the reports, and stores the result once it is known. `members` yields
     /// the id of each member with a flag. The flag is true if the member is active: the leader has
     /// recently received a message from it.
-    fn decide(
+    pub(crate) fn decide(
         &mut self,
         own_id: MemberId,
         members: impl Iterator<Item = (MemberId, bool)>,
@@ -248,74 +207,6 @@ impl SnapshotReports {
             self.is_result_reported = false;
             self.tally = None;
         }
-    }
-}
-
-impl Context {
-    /// As a follower: reports this member's snapshot to the leader. As the leader: decides whether
-    /// the snapshot counts as taken. Does neither during an election, when `is_election_complete`
-    /// is false.
-    pub(crate) fn advance_snapshot_reports(
-        &mut self,
-        input: &Input<'_>,
-        is_election_complete: bool,
-    ) {
-        let (now, interval) = (self.mono(), self.wait(Wait::HeartbeatInterval));
-        let pending = self.control.snapshot.as_ref();
-        let pending = pending
-            .map(|pending| (pending.position, pending.services.as_deref().unwrap_or_default()));
-        let (count, is_durable) = (self.counters.snapshots, self.out.is_persisted());
-        let reports = &mut self.control.reports;
-        reports.update_own(pending, count, is_durable);
-        if !is_election_complete {
-            reports.tally = None;
-            return;
-        }
-        if self.leadership.role == Role::Leader {
-            if let Input::Peer(PeerMessage::SnapshotPosition(m)) = input
-                && m.leadership_term_id == self.leadership.term
-            {
-                reports.on_report(m.follower_member_id, m.log_position, m.state);
-            }
-            let (id, quorum) = (self.config.member_id, self.config.quorum());
-            // A member that writes a large snapshot may send nothing for a while. So it counts as
-            // active for at least 2 s after its last message, even if the heartbeat timeout is
-            // shorter.
-            let timeout = self.wait(Wait::Heartbeat).max(FIRST_REPORT_TIMEOUT);
-            let is_active =
-                |reported_at: Option<Nanos>| reported_at.is_some_and(|at| at + timeout > now);
-            let members =
-                self.members.iter().map(|member| (member.id, is_active(member.last_report_at)));
-            self.control.reports.decide(id, members, quorum, now);
-            return;
-        }
-        reports.tally = None;
-        // An outgoing message is held back until all earlier writes to disk are durable. A report
-        // could be outdated by then, so this member sends none while such writes are pending.
-        let Some(leader) = self.leadership.leader.filter(|_| is_durable) else { return };
-        if let Some(report) = reports.take_due_report((leader, self.leadership.term), interval, now)
-        {
-            self.send_snapshot_report(leader, report);
-        }
-    }
-
-    /// As a follower that ends at `position`: reports its snapshot there, because it cannot repeat
-    /// the report later.
-    pub(crate) fn report_last_snapshot(&mut self, leader: MemberId, position: Position) {
-        if let Some(own) = self.control.reports.own.as_ref().filter(|it| it.position == position) {
-            self.send_snapshot_report(leader, (position, own.state));
-        }
-    }
-
-    fn send_snapshot_report(
-        &mut self,
-        leader: MemberId,
-        (log_position, state): (Position, SnapshotState),
-    ) {
-        let (leadership_term_id, follower_member_id) = (self.leadership.term, self.id());
-        let message =
-            SnapshotPosition { leadership_term_id, log_position, follower_member_id, state };
-        self.send(leader, PeerMessage::SnapshotPosition(message));
     }
 }
 

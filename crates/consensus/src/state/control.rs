@@ -5,10 +5,9 @@ use alloc::collections::VecDeque;
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::interface::id::{LeadershipTermId, RecordingId};
+use crate::id::{LeadershipTermId, RecordingId};
 use crate::interface::input::Control as Request;
 use crate::log::term::TermTable;
-use crate::snapshot::background::ServicePart;
 use crate::snapshot::follower::FollowerSnapshot;
 use crate::snapshot::report::SnapshotReports;
 
@@ -198,6 +197,22 @@ impl Control {
     /// until it terminates, except during a snapshot.
     pub(crate) fn is_running(&self) -> bool {
         matches!(self.state, ModuleState::Active | ModuleState::Suspended)
+    }
+}
+
+/// How far the service has come with the recording that it has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ServicePart {
+    Recorded,
+    Failed,
+    /// Has the module's part, once that is recorded.
+    Unfinished(Option<RecordingId>),
+}
+
+impl PendingSnapshot {
+    /// Whether only the service's part is missing.
+    pub(crate) const fn is_in_background(&self) -> bool {
+        matches!(self.service_part, ServicePart::Unfinished(Some(_)))
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod control;
 pub(crate) mod service;
 pub(crate) mod session;
+pub(crate) mod snapshot;
 pub(crate) mod timer;
 
 use wire::position::Position;

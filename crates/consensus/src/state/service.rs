@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use wire::cluster::service::LOG_NOT_JOINED;
 use wire::position::Position;
 
-use crate::interface::id::{ClusterSessionId, ServiceId};
+use crate::id::{ClusterSessionId, ServiceId};
 
 /// An action that every service has to acknowledge once. This member continues when all have done
 /// so.

@@ -12,9 +12,9 @@ use wire::numbered::batch::BATCH_DETAIL;
 use wire::position::Position;
 use wire::time::Nanos;
 
+use crate::id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId};
 use crate::interface::action::{ClientAction, EventCode, Outcome};
 use crate::interface::close_reason::CloseReason;
-use crate::interface::id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId};
 use crate::interface::input::{PRINCIPAL_BYTES_MAX, Verdict};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire::position::Position;
 
-use crate::interface::id::CorrelationId;
+use crate::id::CorrelationId;
 
 /// Maximum number of timer events that the module keeps for requests that arrive later. If a
 /// service falls behind by more events than this while its member catches up, timers that have

@@ -40,7 +40,7 @@ impl CopiedSnapshot<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::interface::id::{LeadershipTermId, RecordingId};
+    use crate::id::{LeadershipTermId, RecordingId};
 
     fn set(position: i64, recording: i64) -> SnapshotSet {
         SnapshotSet {

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use wire::position::Position;
 
 use super::{StorageRule, StorageRules};
-use crate::interface::id::LeadershipTermId;
+use crate::id::LeadershipTermId;
 use crate::log::term::TermTable;
 use crate::snapshot::recovery::Recovery;
 
@@ -143,7 +143,7 @@ mod tests {
         AddSnapshot, ClearTruncation, RaiseCandidateTerm, RecordLoss, ReplaceLog,
     };
     use super::*;
-    use crate::log::loss::Loss;
+    use crate::log::Loss;
     use crate::log::term::TermRecord;
 
     /// Terms 0 and 2, which begin at 0 and 64, without a snapshot.

@@ -17,8 +17,8 @@ use wire::time::Nanos;
 use super::Transfers;
 use crate::context::Context;
 use crate::election::Election;
+use crate::id::{ClusterSessionId, LeadershipTermId};
 use crate::interface::action::{ClientAction, ClientNotice, Outcome};
-use crate::interface::id::{ClusterSessionId, LeadershipTermId};
 use crate::state::session::{Sessions, Stage};
 
 /// How long the leader waits for the last messages of clients from which it expects no

@@ -10,7 +10,7 @@ use super::survey::Survey;
 use super::{SEARCH_TIMEOUT, Transfers};
 use crate::context::Context;
 use crate::election::Election;
-use crate::interface::id::LeadershipTermId;
+use crate::id::LeadershipTermId;
 
 /// Minimum time for which a member keeps running after its hand-over. If its last answers to
 /// clients were lost, its driver can retransmit them during this time. A client notices such a loss

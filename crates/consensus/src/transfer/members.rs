@@ -6,10 +6,11 @@
 use wire::cluster::progress::Rank;
 use wire::time::Nanos;
 
-use super::{Attempt, SEARCH_TIMEOUT, TransferError, Transfers};
+use super::{Attempt, SEARCH_TIMEOUT, Transfers};
 use crate::context::Context;
 use crate::election::Election;
-use crate::interface::id::MemberId;
+use crate::id::MemberId;
+use crate::interface::transfer_error::TransferError;
 
 /// The time between two attempts. Each one that fails may have paused the clients.
 const RETRY_PAUSE: Nanos = Nanos::from_secs(2);

@@ -5,14 +5,12 @@
 //! ```
 //!
 //! The leader serves clients until [`Step::Pause`]. If it abandons the transfer later, it resumes
-//! the clients. The successor is elected by the ordinary rules: see [`succession`].
+//! the clients. The successor is elected by the ordinary rules: see [`crate::context::succession`].
 //! docs/internals/election.md describes the steps under "Transfer of leadership".
 
 mod clients;
 mod closing;
-mod error;
 mod members;
-pub(crate) mod succession;
 mod survey;
 
 use alloc::vec::Vec;
@@ -22,19 +20,19 @@ use wire::cluster::transfer::{HandOver, MemberTransfer, Readiness};
 use wire::position::Position;
 use wire::time::Nanos;
 
-pub(crate) use closing::CLOSING_TIMEOUT;
-pub use error::TransferError;
-
 use crate::context::Context;
-use crate::election::{self, Election, ElectionState};
+use crate::election::{self, Election};
 use crate::fingerprints::Intent;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::action::{Outcome, PeerAction};
-use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::interface::status::TransferStatus;
+use crate::interface::election_state::ElectionState;
+use crate::interface::transfer_error::TransferError;
 use crate::state::control::ModuleState;
 use clients::Clients;
 use closing::Closing;
 use survey::Survey;
+
+pub(crate) use closing::CLOSING_TIMEOUT;
 
 /// How long a leader waits for a follower that can take over. A member that is shutting down waits
 /// equally long for the other members to form a quorum.
@@ -482,4 +480,19 @@ impl Transfers {
         let is_wanted = leader != ctx.id() && attempt.requested.is_none_or(|id| id == leader);
         Some(if is_wanted { Ok(leader) } else { Err(TransferError::OtherLeader) })
     }
+}
+
+/// A result of [`crate::Status::transfer`].
+#[derive(Clone, Copy, Debug)]
+pub struct TransferStatus {
+    /// Whether this member has begun a transfer that has no result yet.
+    pub is_under_way: bool,
+    /// When a transfer, or the preparation for a shutdown, needs the next tick; `Nanos::MAX` if
+    /// neither is under way.
+    pub due: Nanos,
+    /// Whether the agent has to pass in [`crate::Input::ServicePosition`] in this duty cycle.
+    pub needs_service_position: bool,
+    /// Whether the preparation for a shutdown is over: the cluster no longer needs this member, or
+    /// further waiting would not help.
+    pub may_close: bool,
 }

@@ -12,9 +12,9 @@ use wire::time::Nanos;
 
 use super::{INTERVAL, SHORT_INTERVAL};
 use crate::context::Context;
+use crate::context::leadership::Role;
 use crate::context::waits::is_due;
-use crate::election::leadership::Role;
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 
 /// A member that answers no query for this long is down, or does not support the queries. The
 /// timeout is longer than Aeron's default heartbeat interval. So every running follower reports its

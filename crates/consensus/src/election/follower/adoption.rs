@@ -6,13 +6,14 @@ use core::mem;
 
 use wire::position::Position;
 
-use super::{Follower, OlderTerms, Step};
+use super::{Follower, Step};
 use crate::context::Context;
+use crate::context::leadership::VerifiedLeader;
 use crate::context::waits::Pace;
-use crate::election::leadership::VerifiedLeader;
+use crate::election::follower::older_terms::OlderTerms;
 use crate::election::{Election, canvass};
+use crate::id::{LeadershipTermId, RecordingId};
 use crate::interface::action::ArchiveAction;
-use crate::interface::id::{LeadershipTermId, RecordingId};
 use crate::interface::message::NewLeadershipTerm;
 
 /// Follows a leader whose term table agrees with that of this member. A term table lists the

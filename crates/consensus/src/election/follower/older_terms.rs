@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use wire::position::Position;
 
 use crate::context::digest::DigestWriter;
-use crate::interface::id::{LeadershipTermId, RecordingId};
+use crate::id::{LeadershipTermId, RecordingId};
 use crate::interface::message::NewLeadershipTerm;
 use crate::log::term::TermRecord;
 

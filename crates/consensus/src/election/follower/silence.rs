@@ -9,7 +9,7 @@ use wire::time::Nanos;
 use super::{Follower, Step};
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::interface::id::LeadershipTermId;
+use crate::id::LeadershipTermId;
 
 impl Follower {
     /// Whether a canvass position of the leader means that the leader no longer leads.

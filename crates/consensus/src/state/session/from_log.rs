@@ -7,8 +7,8 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use super::{Session, Stage};
+use crate::id::CorrelationId;
 use crate::interface::close_reason::CloseReason;
-use crate::interface::id::CorrelationId;
 
 impl Session {
     /// A session as read from the log or from a snapshot.

@@ -6,9 +6,9 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use super::{ClusterInfo, Session, Sessions, Stage, is_pending};
+use crate::id::{ClusterSessionId, CorrelationId};
 use crate::interface::action::{ClientAction, EventCode};
 use crate::interface::close_reason::CloseReason;
-use crate::interface::id::{ClusterSessionId, CorrelationId};
 
 impl Sessions {
     /// Called when an election begins. Undoes the session events beyond the commit position

@@ -7,24 +7,7 @@
 use wire::position::Position;
 
 use crate::context::Context;
-use crate::interface::id::RecordingId;
-use crate::state::control::{ModuleState, PendingSnapshot};
-
-/// How far the service has come with the recording that it has acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServicePart {
-    Recorded,
-    Failed,
-    /// Has the module's part, once that is recorded.
-    Unfinished(Option<RecordingId>),
-}
-
-impl PendingSnapshot {
-    /// Whether only the service's part is missing.
-    pub(crate) const fn is_in_background(&self) -> bool {
-        matches!(self.service_part, ServicePart::Unfinished(Some(_)))
-    }
-}
+use crate::state::control::{ModuleState, PendingSnapshot, ServicePart};
 
 impl Context {
     /// Called when the module's part is recorded before that of the service. A shutdown waits.

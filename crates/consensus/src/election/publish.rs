@@ -7,11 +7,11 @@
 use wire::position::Position;
 
 use crate::context::Context;
+use crate::context::apply::{RESUME, SNAPSHOT, STANDBY_FLAG, SUSPEND};
 use crate::election::leader::Leader;
+use crate::id::CorrelationId;
 use crate::interface::action::{LogAction, Outcome};
-use crate::interface::id::CorrelationId;
 use crate::interface::input::Control as Request;
-use crate::log::{RESUME, SNAPSHOT, STANDBY_FLAG, SUSPEND};
 use crate::state::control::{ModuleState, Toggle};
 use crate::state::session::Stage;
 

@@ -9,10 +9,10 @@ use alloc::vec::Vec;
 
 use wire::time::Nanos;
 
-use crate::interface::id::MemberId;
+use crate::id::MemberId;
 
 /// A report counts for this long.
-pub(super) const REPORT_LIFETIME: Nanos = Nanos::from_secs(3);
+pub(crate) const REPORT_LIFETIME: Nanos = Nanos::from_secs(3);
 /// A member uses its own clock, which no delay distorts, while that is this near the agreed time.
 const TOLERANCE: i64 = 500_000_000;
 /// A clock that is this far from the agreed time is wrong.
@@ -40,7 +40,7 @@ struct Reading {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Agreement {
+pub(crate) struct Agreement {
     readings: BTreeMap<MemberId, Reading>,
     /// The agreed time. It follows the monotonic clock until a quorum contradicts it.
     agreed: Option<i64>,
@@ -52,37 +52,37 @@ pub(super) struct Agreement {
 
 /// What [`Agreement::review`] needs to know of this member.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Situation {
-    pub(super) now: Nanos,
-    pub(super) own_offset: i64,
+pub(crate) struct Situation {
+    pub(crate) now: Nanos,
+    pub(crate) own_offset: i64,
     /// The time of the last event in the log, as an offset.
-    pub(super) log_offset: i64,
-    pub(super) quorum: usize,
+    pub(crate) log_offset: i64,
+    pub(crate) quorum: usize,
     /// Members that run, but report no clock: those of Aeron and of earlier versions.
-    pub(super) silent_count: usize,
+    pub(crate) silent_count: usize,
 }
 
 impl Agreement {
-    pub(super) fn on_report(&mut self, from: MemberId, offset: i64, is_right: bool, now: Nanos) {
+    pub(crate) fn on_report(&mut self, from: MemberId, offset: i64, is_right: bool, now: Nanos) {
         self.readings.insert(from, Reading { offset, at: now, is_right });
     }
 
-    pub(super) fn reported_at(&self, member: MemberId) -> Option<Nanos> {
+    pub(crate) fn reported_at(&self, member: MemberId) -> Option<Nanos> {
         self.readings.get(&member).map(|it| it.at)
     }
 
     /// Whether a member has recently reported that its clock is right.
-    pub(super) fn is_right(&self, member: MemberId, now: Nanos) -> bool {
+    pub(crate) fn is_right(&self, member: MemberId, now: Nanos) -> bool {
         self.readings.get(&member).is_some_and(|it| it.is_right && now < it.at + REPORT_LIFETIME)
     }
 
     /// Whether a clock shows a time on which a quorum has agreed.
-    pub(super) fn confirms(&self, offset: i64) -> bool {
+    pub(crate) fn confirms(&self, offset: i64) -> bool {
         self.is_proven && self.agreed.is_some_and(|it| is_near(it, offset, TOLERANCE))
     }
 
     /// Returns the offset of the time that this member should give the log.
-    pub(super) fn review(&mut self, situation: Situation) -> (i64, ClockVerdict) {
+    pub(crate) fn review(&mut self, situation: Situation) -> (i64, ClockVerdict) {
         let Situation { now, own_offset: own, log_offset, quorum, silent_count } = situation;
         let fresh = || self.readings.values().filter(|it| now < it.at + REPORT_LIFETIME);
         self.offsets.clear();

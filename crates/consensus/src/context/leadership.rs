@@ -3,11 +3,11 @@
 use wire::position::Position;
 use wire::time::Nanos;
 
+use crate::context::succession::Succession;
 use crate::context::waits::Wait;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::config::Config;
-use crate::interface::id::{LeadershipTermId, MemberId};
 use crate::state::session::ClusterInfo;
-use crate::transfer::succession::Succession;
 
 /// Role of this member in the cluster (counter type 201).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

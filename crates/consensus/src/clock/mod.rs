@@ -1,5 +1,5 @@
 //! The time of the log: the wall-clock time of a quorum, which never goes back
-//! (docs/internals/time.md). [`agreement`] finds that time, and [`watch`] sets the clock by it.
+//! (docs/internals/time.md). [`agreement`] finds that time, and the core sets the clock by it.
 //!
 //! The wall clock of a leader may be behind the log. Either the clock was set back, or that of the
 //! previous leader was ahead. Log time then advances with the monotonic clock, a little slower than
@@ -8,35 +8,26 @@
 //! events.
 
 pub(crate) mod agreement;
-pub(crate) mod watch;
 
 use wire::cluster::clock::log_span;
 use wire::time::{Nanos, Now};
 
 use crate::interface::config::TimeUnit;
+use crate::interface::event::ClockNotice;
 
 /// A step of the wall clock, or its lag behind the log, is reported only if it is at least this
 /// many nanoseconds. A clock that is only slewed does not step by that much between two ticks.
 const REPORTED_MIN: i64 = 1_000_000_000;
-
-/// A problem of the wall clock that is reported to the operator.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClockNotice {
-    /// The wall clock was set forward by this much, or back if negative.
-    Step(Nanos),
-    /// The wall clock of the leader is behind the time of the log by this much.
-    Behind(Nanos),
-}
 
 /// Compares the clocks of this host, and returns the time for new events of the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogClock {
     /// How far the agreed time is ahead of the monotonic clock, in nanoseconds. `None` if the agent
     /// compares no clocks: the wall clock then counts.
-    offset: Option<i64>,
+    pub(crate) offset: Option<i64>,
     /// The log time and the monotonic time from which slower log time is computed. Set while the
     /// wall clock is behind the log.
-    slowdown_start: Option<(i64, Nanos)>,
+    pub(crate) slowdown_start: Option<(i64, Nanos)>,
     /// How far the wall clock was ahead of the monotonic one at the last comparison, in
     /// nanoseconds.
     wall_offset: Option<i64>,
@@ -82,7 +73,7 @@ impl LogClock {
 
     /// Begins or ends the slowdown. Returns the nanoseconds by which the clock is behind the log.
     #[inline]
-    fn update_pace(&mut self, now: Now, unit: TimeUnit, last: i64) -> i64 {
+    pub(crate) fn update_pace(&mut self, now: Now, unit: TimeUnit, last: i64) -> i64 {
         let behind = self.time(now, unit, last).saturating_sub(self.wall(now, unit));
         if behind <= 0 {
             self.slowdown_start = None;
@@ -103,7 +94,7 @@ impl LogClock {
 }
 
 /// How far the wall clock is ahead of the monotonic one, in nanoseconds.
-const fn wall_offset(now: Now) -> i64 {
+pub(crate) const fn wall_offset(now: Now) -> i64 {
     now.epoch.0.saturating_sub(now.mono.0)
 }
 

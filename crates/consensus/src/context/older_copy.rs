@@ -13,19 +13,17 @@ use wire::time::Nanos;
 
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::election::{Election, restart};
-use crate::interface::action::Persist;
-use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::log::loss::Loss;
+use crate::id::{LeadershipTermId, MemberId};
+use crate::log::Loss;
 use crate::membership::{Incarnation, Seat};
 
 /// What the directory of another member is known to contain.
 #[derive(Clone, Copy, Debug)]
-struct Stored {
-    incarnation: Incarnation,
-    candidate: LeadershipTermId,
+pub(crate) struct Stored {
+    pub(crate) incarnation: Incarnation,
+    pub(crate) candidate: LeadershipTermId,
     /// Term and end of the committed entries.
-    log: (LeadershipTermId, Position),
+    pub(crate) log: (LeadershipTermId, Position),
 }
 
 impl Stored {
@@ -55,7 +53,7 @@ impl Reminders {
         stored.candidate = stored.candidate.max(term);
     }
 
-    fn entry(&mut self, Seat { member, incarnation }: Seat) -> &mut Stored {
+    pub(crate) fn entry(&mut self, Seat { member, incarnation }: Seat) -> &mut Stored {
         let stored = self.stored.entry(member).or_insert_with(|| Stored::nothing(incarnation));
         if stored.incarnation != incarnation {
             *stored = Stored::nothing(incarnation);
@@ -77,32 +75,6 @@ impl Reminders {
 }
 
 impl Context {
-    /// Remembers which committed entries of the present term the other members have synced.
-    pub(crate) fn remember_synced_entries(&mut self, election: &Election) {
-        let (membership, base, committed) = match election {
-            Election::Leader(it) => (&self.electorate.membership, it.base, self.log.committed()),
-            Election::Follower(it) => {
-                (&self.electorate.followed, it.base(), self.leadership.commit_position)
-            }
-            _ => return,
-        };
-        let (term, leads) = (self.leadership.term, matches!(election, Election::Leader(_)));
-        for &seat in membership.iter().flat_map(|it| &it.seats).filter(|it| self.config.is_peer(it))
-        {
-            let member = self.members.get(seat.member).filter(|_| leads);
-            let reported = self
-                .report_of(seat.member)
-                .filter(|it| it.flags & IN_SERVICE != 0 && it.leadership_term_id == term.0)
-                .map(|it| Position(it.log_position));
-            let synced = reported.max(member.and_then(|it| it.acknowledged));
-            if let Some(end) = synced.map(|it| it.min(committed)).filter(|&end| end > base) {
-                let stored = self.reminders.entry(seat);
-                stored.candidate = stored.candidate.max(term);
-                stored.log = stored.log.max((term, end));
-            }
-        }
-    }
-
     /// Whether this member has just started, and must not take part in an election before it has
     /// the report of a further member (H6). A leader in service makes the others unnecessary: its
     /// log has all committed entries, and this member is about to follow it.
@@ -122,7 +94,7 @@ impl Context {
     }
 
     /// The entries that the report names, and that this member lacks.
-    fn missing_entries(&self, report: &ProgressReport) -> Option<Loss> {
+    pub(crate) fn missing_entries(&self, report: &ProgressReport) -> Option<Loss> {
         let term = LeadershipTermId(report.receiver_log_term_id);
         let acknowledged = Position(report.receiver_log_position);
         // The true end of such a log is known only after its repair, and R2 covers that case.
@@ -133,44 +105,8 @@ impl Context {
 
 impl crate::Config {
     /// Whether the seat is that of another member which is known to run Coracle.
-    fn is_peer(&self, seat: &Seat) -> bool {
+    pub(crate) fn is_peer(&self, seat: &Seat) -> bool {
         seat.member != self.member_id
             && ![Incarnation::UNKNOWN, Incarnation::UNREPORTED].contains(&seat.incarnation)
-    }
-}
-
-/// Compares this member's directory with what another member knows of it (H5). Once the member has
-/// been in service, it has the log of a leader, and there is nothing left to find.
-pub(crate) fn on_reminder(
-    election: Election,
-    ctx: &mut Context,
-    report: &ProgressReport,
-) -> Election {
-    let candidate = LeadershipTermId(report.receiver_candidate_term_id);
-    let applies = ctx.config.is_log_synced
-        && ctx.history.is_node_start
-        && ctx.halt.is_none()
-        && report.receiver_incarnation == ctx.electorate.incarnation.0
-        && report.receiver_log_term_id <= candidate.0;
-    if !applies || !ctx.is_plausible(candidate) {
-        return election;
-    }
-    let loss = ctx.missing_entries(report).map(|new| ctx.loss.map_or(new, |old| old.and(new)));
-    let loss = loss.filter(|&loss| ctx.loss != Some(loss));
-    if loss.is_none() && candidate <= ctx.votes.candidate() {
-        return election;
-    }
-    ctx.raise_candidate(candidate);
-    ctx.votes.promise(candidate);
-    if let Some(loss) = loss {
-        ctx.counters.losses += u64::from(ctx.loss.is_none());
-        ctx.reminders.witness.get_or_insert(MemberId(report.member_id));
-        ctx.loss = Some(loss);
-        ctx.out.persist(Persist::Loss(loss));
-    }
-    match election {
-        Election::Starting | Election::Init => election,
-        Election::Follower(_) if ctx.leadership.term >= candidate => election,
-        _ => restart(ctx),
     }
 }

@@ -1,6 +1,6 @@
 //! The terms that limit how this member may vote, and which leaders it may follow.
 
-use crate::interface::id::LeadershipTermId;
+use crate::id::LeadershipTermId;
 
 /// The candidate term and the promised term: see the methods. Neither of them ever decreases.
 #[derive(Clone, Copy, Debug)]

@@ -13,11 +13,11 @@ use alloc::vec::Vec;
 use wire::time::Nanos;
 
 use crate::context::Context;
+use crate::context::members::{Member, Replacement};
 use crate::context::waits::Wait;
-use crate::election::ElectionState;
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::action::Persist;
-use crate::interface::id::{LeadershipTermId, MemberId};
-use crate::membership::member::{Member, Replacement};
+use crate::interface::election_state::ElectionState;
 use crate::membership::{Incarnation, Introduction, KnownMemberships, Membership, Seat};
 
 /// Why no leader can be elected, as far as this member knows.

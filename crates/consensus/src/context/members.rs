@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use wire::position::Position;
 use wire::time::Nanos;
 
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 use crate::interface::message::CatchupPosition;
 use crate::membership::{Incarnation, Introduction, Membership};
 

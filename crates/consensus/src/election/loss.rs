@@ -3,7 +3,7 @@
 //!
 //! A member no longer has all entries that it acknowledged if it gives up a hole (see
 //! [`crate::repair`]), gives up its log for a snapshot, or starts from an
-//! [older copy](super::older_copy). Some of them may have been committed because of its
+//! [older copy](crate::context::older_copy). Some of them may have been committed because of its
 //! acknowledgement. No committed entry is lost if the member follows these rules:
 //!
 //! - **H1** Until it has recovered, it neither votes nor becomes candidate. So the voters of every
@@ -33,39 +33,12 @@
 use wire::position::Position;
 
 use crate::context::{Context, Halt};
-use crate::election::Election;
-use crate::election::restart;
 use crate::election::truncation::Truncation;
+use crate::election::{Election, restart};
+use crate::id::LeadershipTermId;
 use crate::interface::action::Persist;
-use crate::interface::id::LeadershipTermId;
 use crate::interface::message::RequestVote;
-
-/// The part of the log that this member lost and has to recover.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Loss {
-    /// Where the recording has to be truncated; `None` once it is truncated.
-    pub cut: Option<Position>,
-    /// The last term of the log before the loss.
-    pub term: LeadershipTermId,
-    /// The end of the log before the loss: nothing beyond it was acknowledged.
-    pub acknowledged: Position,
-}
-
-impl Loss {
-    /// Combines two losses into one that requires the recovery of both.
-    #[must_use]
-    pub fn and(self, other: Self) -> Self {
-        let cut = match (self.cut, other.cut) {
-            (Some(one), Some(other)) => Some(one.min(other)),
-            (one, other) => one.or(other),
-        };
-        // Takes term and end from the loss with the newer term. If the terms are equal, takes the
-        // higher end. A log that reached a newer term had all committed entries of the older one.
-        let end = |loss: Self| (loss.term, loss.acknowledged);
-        let (term, acknowledged) = end(self).max(end(other));
-        Self { cut, term, acknowledged }
-    }
-}
+use crate::log::Loss;
 
 /// Whether a member with a loss may vote for this candidate after all (H1): the candidate has the
 /// lost entries, and all other members have reported logs that are not newer. No better leader can

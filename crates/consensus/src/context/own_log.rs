@@ -2,8 +2,8 @@
 
 use wire::position::Position;
 
-use crate::interface::id::{LeadershipTermId, RecordingId};
-use crate::log::clock::LogClock;
+use crate::clock::LogClock;
+use crate::id::{LeadershipTermId, RecordingId};
 use crate::log::term::TermTable;
 use crate::snapshot::recovery::Recovery;
 

@@ -8,7 +8,7 @@ use wire::time::Nanos;
 
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::interface::id::{LeadershipTermId, MemberId};
+use crate::id::{LeadershipTermId, MemberId};
 
 /// The member that the leader of `term` has named when it stepped down.
 #[derive(Clone, Copy, Debug)]

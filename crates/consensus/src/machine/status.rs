@@ -4,22 +4,23 @@
 use wire::position::Position;
 use wire::time::{Nanos, Now};
 
-use crate::Consensus;
+use crate::clock::agreement::ClockVerdict;
+use crate::context::candidacy::Obstacle;
+use crate::context::leadership::Role;
 use crate::context::waits::{Wait, is_due};
 use crate::context::{Counters, Halt};
-use crate::election::ElectionState;
-use crate::election::candidacy::Obstacle;
-use crate::election::leadership::Role;
 use crate::fingerprints::{Awaited, Recorder};
-use crate::interface::id::{ClusterSessionId, LeadershipTermId, MemberId};
-use crate::log::clock::agreement::ClockVerdict;
-use crate::log::loss::Loss;
+use crate::id::{ClusterSessionId, LeadershipTermId, MemberId};
+use crate::interface::election_state::ElectionState;
+use crate::interface::event::SnapshotResult;
+use crate::log::Loss;
 use crate::log::term::TermTable;
+use crate::machine::Consensus;
 use crate::membership::{Incarnation, Introduction, KnownMemberships};
 use crate::read_index::ReadTicket;
 use crate::repair::{Hole, PieceClaim};
-use crate::snapshot::report::SnapshotResult;
 use crate::state::control::{ModuleState, Toggle};
+use crate::transfer::TransferStatus;
 
 /// The state of the core at one moment: see [`Consensus::status`].
 #[derive(Clone, Copy, Debug)]
@@ -345,21 +346,6 @@ pub struct SnapshotStatus<'a> {
     pub follower_position: Option<Position>,
     /// Whether this member would take a snapshot alone if it read the leader's request now.
     pub can_take_alone: bool,
-}
-
-/// A result of [`Status::transfer`].
-#[derive(Clone, Copy, Debug)]
-pub struct TransferStatus {
-    /// Whether this member has begun a transfer that has no result yet.
-    pub is_under_way: bool,
-    /// When a transfer, or the preparation for a shutdown, needs the next tick; `Nanos::MAX` if
-    /// neither is under way.
-    pub due: Nanos,
-    /// Whether the agent has to pass in [`crate::Input::ServicePosition`] in this duty cycle.
-    pub needs_service_position: bool,
-    /// Whether the preparation for a shutdown is over: the cluster no longer needs this member, or
-    /// further waiting would not help.
-    pub may_close: bool,
 }
 
 /// A result of [`Status::repair`].
