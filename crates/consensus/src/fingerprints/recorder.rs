@@ -200,7 +200,7 @@ impl Recorder {
 
     /// Whether all services of a member are heard, and know the newest format.
     #[must_use]
-    pub fn knows_format(&self, member: MemberId, now: Nanos) -> bool {
+    pub(crate) fn knows_format(&self, member: MemberId, now: Nanos) -> bool {
         self.votes.knows_format(member, FORMAT, now)
     }
 
@@ -279,7 +279,7 @@ impl Recorder {
     }
 
     /// Lets a quorum confirm the last marker, although no witness is among it.
-    pub const fn waive_witness(&mut self) {
+    pub(crate) const fn waive_witness(&mut self) {
         self.votes.is_witness_waived = true;
     }
 
@@ -305,7 +305,7 @@ impl Recorder {
 
     /// Whether the leader may do what it intends, with a log that ends at `end`.
     #[must_use]
-    pub fn allows(&self, intent: Intent, end: Position, now: Nanos) -> bool {
+    pub(crate) fn allows(&self, intent: Intent, end: Position, now: Nanos) -> bool {
         let Some(round) = self.term.round else { return !self.term.is_active };
         let is_confirmed = round.quiet_end == end && self.is_complete(&round);
         let is_hopeless = || {

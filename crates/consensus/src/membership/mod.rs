@@ -180,7 +180,7 @@ impl Membership {
 
     /// Whether `votes` are more than half of its members.
     #[must_use]
-    pub fn has_majority(&self, votes: &[Seat]) -> bool {
+    pub(crate) fn has_majority(&self, votes: &[Seat]) -> bool {
         self.seats.iter().filter(|seat| seat.is_among(votes)).count() >= self.quorum()
     }
 
@@ -192,7 +192,7 @@ impl Membership {
     /// member whose incarnation is not [`Incarnation::UNKNOWN`] has voted, and the members whose
     /// directory was replaced are fewer than a majority.
     #[must_use]
-    pub fn allows(&self, votes: &[Seat]) -> bool {
+    pub(crate) fn allows(&self, votes: &[Seat]) -> bool {
         let is_missing =
             |seat: &&Seat| seat.incarnation != Incarnation::UNKNOWN && !seat.is_among(votes);
         let is_replaced = |seat: &Seat| votes.iter().any(|vote| vote.member == seat.member);
