@@ -134,7 +134,7 @@ pub use interface::action::{
     ServiceAction,
 };
 pub use interface::close_reason::CloseReason;
-pub use interface::config::{Config, Rules, TimeUnit, Timeouts};
+pub use interface::config::{Config, FormatOptions, Rules, TimeUnit, Timeouts};
 pub use interface::election_state::ElectionState;
 pub use interface::event::{ClockNotice, Event, SnapshotResult};
 pub use interface::input::{

@@ -11,6 +11,7 @@ use crate::interface::config::Rules;
 use crate::log::Loss;
 use crate::log::term::TermRecord;
 use crate::repair::{Hole, RepairRule};
+use crate::state::control::ModuleState;
 
 /// No frame is longer than a datagram.
 const FRAME_BYTES_MAX: i64 = 64 * 1024;
@@ -67,7 +68,7 @@ impl Context {
     /// The same holds while its services load their snapshot.
     pub(crate) fn stands_back(&self) -> bool {
         self.needed_hole().is_some() && self.holes.follows(RepairRule::StandBack)
-            || self.control.state == crate::ModuleState::Init && self.counters.elections > 0
+            || self.control.state == ModuleState::Init && self.counters.elections > 0
     }
 
     /// The hole from which on this member acknowledges nothing (R4).

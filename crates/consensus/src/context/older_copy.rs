@@ -14,8 +14,9 @@ use wire::time::Nanos;
 use crate::context::Context;
 use crate::context::waits::Wait;
 use crate::id::{LeadershipTermId, MemberId};
+use crate::interface::config::Config;
 use crate::log::Loss;
-use crate::membership::{Incarnation, Seat};
+use crate::membership::{Incarnation, Introduction, Seat};
 
 /// What the directory of another member is known to contain.
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +84,7 @@ impl Context {
             let introduction = self.members.get(seat.member).map(|it| it.introduction.as_ref());
             self.config.is_peer(seat)
                 && self.report_of(seat.member).is_none()
-                && introduction.is_some_and(|it| it != Some(&crate::Introduction::SILENT))
+                && introduction.is_some_and(|it| it != Some(&Introduction::SILENT))
         };
         let serves =
             |it: &ProgressReport| it.leader_member_id == it.member_id && it.flags & IN_SERVICE != 0;
@@ -103,7 +104,7 @@ impl Context {
     }
 }
 
-impl crate::Config {
+impl Config {
     /// Whether the seat is that of another member which is known to run Coracle.
     pub(crate) fn is_peer(&self, seat: &Seat) -> bool {
         seat.member != self.member_id

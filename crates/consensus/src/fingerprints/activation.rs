@@ -14,23 +14,6 @@ const SILENCE_MAX: Nanos = Nanos::from_secs(600);
 const STEP_COUNT: i64 = 100;
 const SECOND: i64 = 1_000_000_000;
 
-/// The options of a member that concern formats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FormatOptions {
-    /// For how long all members must have known the newest format before a leader activates it.
-    pub delay: Nanos,
-    /// No leader may activate a format by itself.
-    pub is_held: bool,
-    /// How many snapshots a new typed cluster keeps if this member begins it; 0 for no purges.
-    pub keep_snapshots: u32,
-}
-
-impl Default for FormatOptions {
-    fn default() -> Self {
-        Self { delay: Nanos::from_secs(24 * 3600), is_held: false, keep_snapshots: 0 }
-    }
-}
-
 /// Why the newest format is not in force yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Awaited {

@@ -13,7 +13,7 @@ mod votes;
 
 use crate::id::MemberId;
 
-pub use activation::{Awaited, FormatOptions};
+pub use activation::Awaited;
 pub use recorder::{Entry, Intent, Recorder};
 pub use votes::Doubt;
 

@@ -10,9 +10,10 @@ use wire::position::Position;
 use wire::time::Nanos;
 
 use super::FingerprintRule;
-use super::activation::{Awaited, FormatOptions, Wait};
+use super::activation::{Awaited, Wait};
 use super::votes::{Doubt, Votes};
 use crate::id::MemberId;
+use crate::interface::config::FormatOptions;
 
 /// The time between markers under load, while no output waits for them.
 const INTERVAL: Nanos = Nanos::from_secs(1);

@@ -10,6 +10,7 @@ use wire::time::Nanos;
 use super::FingerprintRule;
 use super::activation::Survey;
 use crate::id::MemberId;
+use crate::interface::config::Rules;
 
 /// After this time without a report, a member may be down or have another program.
 const LIFETIME: Nanos = Nanos::from_secs(1);
@@ -162,6 +163,6 @@ impl Votes {
     }
 
     pub(super) fn lacks(&self, rule: FingerprintRule) -> bool {
-        crate::Rules::ARE_SWITCHABLE && self.switched_off == Some(rule)
+        Rules::ARE_SWITCHABLE && self.switched_off == Some(rule)
     }
 }

@@ -315,6 +315,23 @@ impl Config {
     }
 }
 
+/// The options of a member that concern formats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FormatOptions {
+    /// For how long all members must have known the newest format before a leader activates it.
+    pub delay: Nanos,
+    /// No leader may activate a format by itself.
+    pub is_held: bool,
+    /// How many snapshots a new typed cluster keeps if this member begins it; 0 for no purges.
+    pub keep_snapshots: u32,
+}
+
+impl Default for FormatOptions {
+    fn default() -> Self {
+        Self { delay: Nanos::from_secs(24 * 3600), is_held: false, keep_snapshots: 0 }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::vec;

@@ -13,10 +13,10 @@ use wire::cluster::query::MemberRead;
 use wire::cluster::transfer::{MemberTransfer, TransferAck};
 use wire::position::Position;
 
-use crate::fingerprints::FormatOptions;
 use crate::id::{
     ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId,
 };
+use crate::interface::config::FormatOptions;
 use crate::interface::message::PeerMessage;
 use crate::membership::Introduction;
 use crate::progress::Observation;

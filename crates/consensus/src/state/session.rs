@@ -7,6 +7,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use wire::cluster::identity::LogIdentity;
 use wire::numbered::attachment::ATTACH_DETAIL;
 use wire::numbered::batch::BATCH_DETAIL;
 use wire::position::Position;
@@ -114,7 +115,7 @@ pub(crate) struct Sessions {
     /// Maximum message length in bytes, sent to clients in the OK event for a new session.
     pub(crate) longest_message: Option<usize>,
     /// The leader names it in the event that opens a session.
-    pub(crate) log_identity: Option<crate::LogIdentity>,
+    pub(crate) log_identity: Option<LogIdentity>,
     /// The reason for refusing new sessions, if they are refused.
     pub(crate) refusal: Option<String>,
     /// Why there is no room for another session, although the limit may not be reached.

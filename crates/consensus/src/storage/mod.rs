@@ -21,6 +21,8 @@ pub use install::{InstallStep, StoredLog};
 pub use purge::{Purge, PurgeLimits, covered_by_quorum};
 pub use replication::{LeaderLog, Replication, ReplicationVerdict};
 
+use crate::interface::config::Rules;
+
 /// A rule of these decisions. A test switches it off to show what fails without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StorageRule {
@@ -50,6 +52,6 @@ impl StorageRules {
     }
 
     fn has(self, rule: StorageRule) -> bool {
-        !crate::Rules::ARE_SWITCHABLE || self.0 != Some(rule)
+        !Rules::ARE_SWITCHABLE || self.0 != Some(rule)
     }
 }

@@ -4,8 +4,8 @@
 mod awaited;
 mod wait;
 
-use consensus::fingerprints::{Doubt, FormatOptions};
-use consensus::{ElectionState, Input, PeerMessage};
+use consensus::fingerprints::Doubt;
+use consensus::{ElectionState, FormatOptions, Input, PeerMessage};
 use runtime::{Halt, Nanos, Now, Work};
 use wire::cluster::fingerprint::StateVote;
 use wire::cluster::rules::FORMAT as NEWEST_FORMAT;
