@@ -204,7 +204,7 @@ pub mod cluster_client {
         pub use cluster_client::numbered::{Answer, Earlier, Numbered, TooLongAnswer, WindowFull};
     }
 
-    /// Receives the reports of a service: see docs/services/reports.md.
+    /// Receives the reports of a service: see docs/bytes/reports.md.
     pub mod reports {
         pub use cluster_client::reports::{
             InvalidCursor, ReportCursor, ReportError, ReportEvent, ReportReceiver,
@@ -270,7 +270,7 @@ pub mod node {
         Config, Idle, LaunchError, Members, Node, Profile, Settings, SettingsError, Threads,
     };
 
-    /// A standby that the caller steps: see docs/operating/backup.md.
+    /// A standby that the caller steps: see docs/operating/standby.md.
     pub mod standby {
         pub use cluster::cluster_backup::Report;
         pub use node::standby::{StandbyLaunchError, launch};
