@@ -49,7 +49,9 @@ pub use persistent_subscription::{
 };
 pub use recording_events::{RecordingEvent, RecordingEvents};
 pub use recording_position::RecordingPosition;
-pub use repair::{Holes, PIECE_LENGTH_MAX, PieceOrigin, PieceOutcome};
+pub use repair::{
+    Holes, PIECE_LENGTH_MAX, PieceOrigin, PieceOutcome, list_holes, read_piece, write_piece,
+};
 pub use replay_merge::{MergeError, MergeParameters, ReplayMerge};
 pub use response_replay::{ResponseReplay, ResponseReplayError};
 pub use runtime::secret::{self, Secret};

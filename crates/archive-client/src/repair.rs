@@ -53,53 +53,48 @@ pub enum PieceOutcome {
     Refused,
 }
 
-impl ArchiveClient {
-    /// Lists the known holes of a recording.
-    #[doc(hidden)]
-    pub fn holes(&mut self, recording_id: i64) -> Request<Holes> {
-        ask!(self, "list holes", Expected::Repair; HolesRequest { recording_id })
-    }
+/// Lists the known holes of a recording.
+pub fn list_holes(archive: &mut ArchiveClient, recording_id: i64) -> Request<Holes> {
+    ask!(archive, "list holes", Expected::Repair; HolesRequest { recording_id })
+}
 
-    /// Reads at most `length_max` stored bytes of intact frames, from `position + offset` on.
-    ///
-    /// A frame has to begin at `position`. `offset` is 0, except within a frame that is longer than
-    /// a piece. The piece ends with a frame if one ends within it, and after the header of a
-    /// padding frame. It is empty if the archive has no intact frame at `position`.
-    #[doc(hidden)]
-    pub fn read_piece(
-        &mut self,
-        recording_id: i64,
-        position: Position,
-        offset: usize,
-        length_max: usize,
-    ) -> Request<Vec<u8>> {
-        ask!(self, "read piece", Expected::Repair; ReadPieceRequest {
-            recording_id,
-            position: position.0,
-            offset: i32::try_from(offset).unwrap_or(i32::MAX),
-            length_max: i32::try_from(length_max).unwrap_or(i32::MAX),
-        })
-    }
+/// Reads at most `length_max` stored bytes of intact frames, from `position + offset` on.
+///
+/// A frame has to begin at `position`. `offset` is 0, except within a frame that is longer than
+/// a piece. The piece ends with a frame if one ends within it, and after the header of a
+/// padding frame. It is empty if the archive has no intact frame at `position`.
+pub fn read_piece(
+    archive: &mut ArchiveClient,
+    recording_id: i64,
+    position: Position,
+    offset: usize,
+    length_max: usize,
+) -> Request<Vec<u8>> {
+    ask!(archive, "read piece", Expected::Repair; ReadPieceRequest {
+        recording_id,
+        position: position.0,
+        offset: i32::try_from(offset).unwrap_or(i32::MAX),
+        length_max: i32::try_from(length_max).unwrap_or(i32::MAX),
+    })
+}
 
-    /// Writes a piece of another copy into the hole that begins at `position`, which is a position
-    /// of this recording. The archive never overwrites an intact frame.
-    #[doc(hidden)]
-    pub fn write_piece(
-        &mut self,
-        recording_id: i64,
-        position: Position,
-        offset: usize,
-        bytes: &[u8],
-        origin: PieceOrigin,
-    ) -> Request<PieceOutcome> {
-        ask!(self, "write piece", Expected::Repair; WritePieceRequest {
-            recording_id,
-            position: position.0,
-            offset: i32::try_from(offset).unwrap_or(i32::MAX),
-            is_from_other_stream: origin == PieceOrigin::OtherStream,
-            bytes,
-        })
-    }
+/// Writes a piece of another copy into the hole that begins at `position`, which is a position
+/// of this recording. The archive never overwrites an intact frame.
+pub fn write_piece(
+    archive: &mut ArchiveClient,
+    recording_id: i64,
+    position: Position,
+    offset: usize,
+    bytes: &[u8],
+    origin: PieceOrigin,
+) -> Request<PieceOutcome> {
+    ask!(archive, "write piece", Expected::Repair; WritePieceRequest {
+        recording_id,
+        position: position.0,
+        offset: i32::try_from(offset).unwrap_or(i32::MAX),
+        is_from_other_stream: origin == PieceOrigin::OtherStream,
+        bytes,
+    })
 }
 
 impl FromAnswer for Holes {

@@ -136,7 +136,8 @@ fn check_encryption(
         Some(Encryption::Require) => Some(LaunchError::ClearDriver(directory.into())),
         Some(_) => None,
     };
-    let mode = || driver.driver_counter(wire::counters::table::encryption::MODE.type_id, now);
+    let mode =
+        || client::driver_counter(driver, wire::counters::table::encryption::MODE.type_id, now);
     refusal.filter(|_| mode() != Some(Encryption::Require as i64)).map_or(Ok(()), Err)
 }
 
@@ -198,7 +199,7 @@ impl Archive {
         let mut pending = VecDeque::from([local]);
         if control.channel_enabled {
             let stream_id = StreamId(control.stream_id);
-            let channel = client.open_to("member,backup,operator", &control.channel);
+            let channel = client::open_to(client, "member,backup,operator", &control.channel);
             pending.push_back(client.add_subscription(&channel, stream_id));
         }
         pending

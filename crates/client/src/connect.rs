@@ -64,21 +64,6 @@ impl Connecting {
         }
     }
 
-    /// The value of the driver's first counter of this type, if it has one. Blocks until a driver
-    /// runs, for at most the driver timeout.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn driver_counter(&self, type_id: CounterTypeId, now: Now) -> Option<i64> {
-        for _ in 0..=self.config.driver_timeout.0 / RETRY_INTERVAL.0 {
-            if let Ok(cnc) = self.find_driver(now).ok()? {
-                let all = cnc.counters();
-                return cnc.counter_value(all.ids().find(|id| all.type_id(*id) == Some(type_id))?);
-            }
-            self.ports.files.pause(RETRY_INTERVAL).then_some(())?;
-        }
-        None
-    }
-
     fn check_timeout(&self, now: Now) -> Result<Option<Client>, ConnectError> {
         let waited = now.mono - self.started;
         if waited < self.config.driver_timeout {
@@ -145,4 +130,18 @@ impl Connecting {
             Conductor::new(self.config.clone(), &self.ports, handle, receiver, inbox, now);
         Ok(Client::new(conductor))
     }
+}
+
+/// The value of the driver's first counter of this type, if it has one. Blocks until a driver
+/// runs, for at most the driver timeout.
+#[must_use]
+pub fn driver_counter(connecting: &Connecting, type_id: CounterTypeId, now: Now) -> Option<i64> {
+    for _ in 0..=connecting.config.driver_timeout.0 / RETRY_INTERVAL.0 {
+        if let Ok(cnc) = connecting.find_driver(now).ok()? {
+            let all = cnc.counters();
+            return cnc.counter_value(all.ids().find(|id| all.type_id(*id) == Some(type_id))?);
+        }
+        connecting.ports.files.pause(RETRY_INTERVAL).then_some(())?;
+    }
+    None
 }

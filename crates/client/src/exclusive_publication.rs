@@ -51,15 +51,6 @@ impl ExclusivePublication {
         appended.map_err(|error| self.setup.offer_error(error))
     }
 
-    /// Reserves memory for the next `length` bytes of the stream, if its log is elastic. Returns
-    /// false if there is none.
-    #[doc(hidden)]
-    pub fn reserve(&mut self, length: usize) -> bool {
-        let Some(pages) = &self.setup.elastic else { return true };
-        !self.is_closed()
-            && Room::reserve(pages, &self.setup.log, self.position_limit(), length).is_ok()
-    }
-
     /// Publishes many short messages in less time than single offers take. Publishes them in order,
     /// and returns how many were published. For an example, and for the rules on where a batch
     /// ends, see [`Publication::offer_batch`](crate::Publication::offer_batch).
@@ -207,6 +198,15 @@ impl ExclusivePublication {
 
     // Methods that `Publication` has too.
     common_publication_methods!();
+}
+
+/// Reserves memory for the next `length` bytes of the stream, if its log is elastic. Returns
+/// false if there is none.
+pub fn reserve_pages(publication: &mut ExclusivePublication, length: usize) -> bool {
+    let Some(pages) = &publication.setup.elastic else { return true };
+    !publication.is_closed()
+        && Room::reserve(pages, &publication.setup.log, publication.position_limit(), length)
+            .is_ok()
 }
 
 impl Drop for ExclusivePublication {

@@ -195,35 +195,10 @@ impl Handle {
         CorrelationId(self.shared.cnc.next_correlation_id())
     }
 
-    /// Returns a random id, which clients of other drivers are unlikely to choose too.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn random_id(&self) -> i64 {
-        let seed = self.shared.seed.wrapping_add_signed(self.next_correlation_id().0);
-        runtime::random::Rng::new(seed, "client random ids").next_i64()
-    }
-
     /// All counters of the driver and of its clients.
     #[must_use]
     pub fn counters(&self) -> &CountersReader {
         self.shared.cnc.counters()
-    }
-
-    /// Whether the driver encrypts with a key, so that its peers have roles. Searches the counters.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_key(&self) -> bool {
-        let (all, row) = (self.counters(), wire::counters::table::encryption::KEY_VALIDITY);
-        all.ids().any(|id| all.type_id(id) == Some(row.type_id))
-    }
-
-    /// Opens a channel to these roles, unless it names its peers, or the driver has no key.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn open_to(&self, roles: &str, channel: &str) -> String {
-        use wire::uri::{ChannelUri, key::PEER};
-        let uri = ChannelUri::parse(channel).ok().filter(|it| !it.has(PEER) && self.has_key());
-        uri.map_or_else(|| channel.to_string(), |uri| uri.with(PEER, roles).to_string())
     }
 
     /// Adds a publication that several threads may share. If the driver already has one for the
@@ -441,6 +416,28 @@ impl Handle {
             (_, Some(_)) => ChannelStatus::Errored,
         }
     }
+}
+
+/// Returns a random id, which clients of other drivers are unlikely to choose too.
+#[must_use]
+pub fn random_id(handle: &Handle) -> i64 {
+    let seed = handle.shared.seed.wrapping_add_signed(handle.next_correlation_id().0);
+    runtime::random::Rng::new(seed, "client random ids").next_i64()
+}
+
+/// Whether the driver encrypts with a key, so that its peers have roles. Searches the counters.
+#[must_use]
+pub fn has_key(handle: &Handle) -> bool {
+    let (all, row) = (handle.counters(), wire::counters::table::encryption::KEY_VALIDITY);
+    all.ids().any(|id| all.type_id(id) == Some(row.type_id))
+}
+
+/// Opens a channel to these roles, unless it names its peers, or the driver has no key.
+#[must_use]
+pub fn open_to(handle: &Handle, roles: &str, channel: &str) -> String {
+    use wire::uri::{ChannelUri, key::PEER};
+    let uri = ChannelUri::parse(channel).ok().filter(|it| !it.has(PEER) && has_key(handle));
+    uri.map_or_else(|| channel.to_string(), |uri| uri.with(PEER, roles).to_string())
 }
 
 /// Status of a channel's socket.

@@ -121,13 +121,6 @@ impl Image {
         Self { setup, position, join_position: position, copy, is_overtaken, outlasts_revocation }
     }
 
-    /// Lets controlled polls read what has arrived of a revoked stream, also once the image is
-    /// closed. That data stays intact: nobody appends to such a log, so no driver cleans it.
-    #[doc(hidden)]
-    pub const fn outlast_revocation(&mut self) {
-        self.outlasts_revocation = true;
-    }
-
     /// The counter that changes when data arrives for a sleeping image. Only elastic images from
     /// the network have one: the bell of a local publication wakes the driver's sender.
     pub(crate) fn bell(&self) -> Option<CounterReader> {
@@ -240,40 +233,11 @@ impl Image {
     /// Returns 0 if the channel has `tether=false`, because the publisher could overwrite the block
     /// while the handler reads it.
     pub fn block_poll(&mut self, length_max: usize, on_block: impl FnOnce(Block<'_>)) -> usize {
-        let Ok(length) = self.try_block_poll::<std::convert::Infallible>(length_max, |block| {
+        let Ok(length) = try_block_poll::<std::convert::Infallible>(self, length_max, |block| {
             on_block(block);
             Ok(())
         });
         length
-    }
-
-    /// Like [`Image::block_poll`], but the position stays before a block whose handler fails.
-    #[doc(hidden)]
-    pub fn try_block_poll<E>(
-        &mut self,
-        length_max: usize,
-        on_block: impl FnOnce(Block<'_>) -> Result<(), E>,
-    ) -> Result<usize, E> {
-        if self.is_closed() || self.setup.read_mode == ReadMode::Copied {
-            return Ok(0);
-        }
-        let length_max = if should_inject(Point::BlockShort) {
-            length_max.min(SHORT_BLOCK_LENGTH)
-        } else {
-            length_max
-        };
-        let ImageSetup { log, session_id, .. } = &self.setup;
-        let (position, session_id) = (self.position, *session_id);
-        let term_id = log.term_id_at(position);
-        let mut result = Ok(());
-        let length = log.read_block(position, length_max, |bytes| {
-            result = on_block(Block { bytes, position, session_id, term_id });
-        });
-        result?;
-        // The conversion cannot fail, because a block is not longer than a term. The length is
-        // passed in the field `fragments`, because `advance` returns that field.
-        let after = position.0 + i64::try_from(length).unwrap_or(0);
-        Ok(self.advance(Progress { position: Position(after), fragments: length }))
     }
 
     /// Like a controlled poll, but passes copies of the fragments to the handler: see [`ReadMode`].
@@ -448,6 +412,40 @@ impl Image {
     pub fn reject(&self, reason: &str) -> Pending<()> {
         self.setup.handle.reject_image(self.setup.correlation_id, self.position, reason)
     }
+}
+
+/// Lets controlled polls read what has arrived of a revoked stream, also once the image is
+/// closed. That data stays intact: nobody appends to such a log, so no driver cleans it.
+pub const fn outlast_revocation(image: &mut Image) {
+    image.outlasts_revocation = true;
+}
+
+/// Like [`Image::block_poll`], but the position stays before a block whose handler fails.
+pub fn try_block_poll<E>(
+    image: &mut Image,
+    length_max: usize,
+    on_block: impl FnOnce(Block<'_>) -> Result<(), E>,
+) -> Result<usize, E> {
+    if image.is_closed() || image.setup.read_mode == ReadMode::Copied {
+        return Ok(0);
+    }
+    let length_max = if should_inject(Point::BlockShort) {
+        length_max.min(SHORT_BLOCK_LENGTH)
+    } else {
+        length_max
+    };
+    let ImageSetup { log, session_id, .. } = &image.setup;
+    let (position, session_id) = (image.position, *session_id);
+    let term_id = log.term_id_at(position);
+    let mut result = Ok(());
+    let length = log.read_block(position, length_max, |bytes| {
+        result = on_block(Block { bytes, position, session_id, term_id });
+    });
+    result?;
+    // The conversion cannot fail, because a block is not longer than a term. The length is
+    // passed in the field `fragments`, because `advance` returns that field.
+    let after = position.0 + i64::try_from(length).unwrap_or(0);
+    Ok(image.advance(Progress { position: Position(after), fragments: length }))
 }
 
 #[inline]

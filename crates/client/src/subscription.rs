@@ -85,7 +85,7 @@ impl Subscription {
     ///
     /// The position of each image is stored after its fragments have been handled.
     pub fn poll(&mut self, limit: usize, mut on_fragment: impl FnMut(Fragment<'_>)) -> usize {
-        self.poll_images(limit, |image, limit| image.poll(limit, &mut on_fragment))
+        poll_images(self, limit, |image, limit| image.poll(limit, &mut on_fragment))
     }
 
     /// Like [`Subscription::poll`], with a handler that returns how to continue; see [`Action`].
@@ -94,7 +94,7 @@ impl Subscription {
         limit: usize,
         mut on_fragment: impl FnMut(Fragment<'_>) -> Action,
     ) -> usize {
-        self.poll_images(limit, |image, limit| image.controlled_poll(limit, &mut on_fragment))
+        poll_images(self, limit, |image, limit| image.controlled_poll(limit, &mut on_fragment))
     }
 
     /// Passes one block of each image to the handler: see [`Image::block_poll`]. Returns the total
@@ -102,47 +102,6 @@ impl Subscription {
     pub fn block_poll(&mut self, length_max: usize, mut on_block: impl FnMut(Block<'_>)) -> usize {
         self.update();
         self.images_mut().map(|image| image.block_poll(length_max, &mut on_block)).sum()
-    }
-
-    /// Calls `poll` for one image after the other until `limit` fragments were read. The second
-    /// argument of `poll` is the number of fragments that it may still read.
-    #[inline]
-    #[doc(hidden)]
-    pub fn poll_images(
-        &mut self,
-        limit: usize,
-        mut poll: impl FnMut(&mut Image, usize) -> usize,
-    ) -> usize {
-        self.update();
-        let named = self.named_first.take();
-        let named =
-            named.and_then(|id| self.images.iter().position(|it| it.image.correlation_id() == id));
-        if self.images.len() > ALL_POLLED_MAX {
-            if std::mem::take(&mut self.is_awake_stale) {
-                self.awake = Awake::new(self.images.iter().map(|it| &it.image), self.awake.take());
-            }
-            if let Some(awake) = &mut self.awake {
-                named.into_iter().for_each(|index| awake.begin_next_poll_at(index));
-                return awake.poll((&mut self.images, |entry| &mut entry.image), limit, poll);
-            }
-        }
-        let first = named.unwrap_or(if self.next < self.images.len() { self.next } else { 0 });
-        self.next = first + 1;
-        let mut done = 0;
-        let (before, after) = self.images.split_at_mut(first);
-        for entry in after.iter_mut().chain(before) {
-            if done >= limit {
-                break;
-            }
-            done += poll(&mut entry.image, limit - done);
-        }
-        done
-    }
-
-    /// Lets the next poll begin with the image that has this correlation id.
-    #[doc(hidden)]
-    pub fn begin_next_poll_at(&mut self, image: CorrelationId) {
-        self.named_first = Some(image);
     }
 
     /// Adds new images and removes closed ones, without polling.
@@ -327,6 +286,52 @@ impl Subscription {
     pub fn close(self) {
         drop(self);
     }
+}
+
+/// Calls `poll` for one image after the other until `limit` fragments were read. The second
+/// argument of `poll` is the number of fragments that it may still read.
+#[inline]
+pub fn poll_images(
+    subscription: &mut Subscription,
+    limit: usize,
+    mut poll: impl FnMut(&mut Image, usize) -> usize,
+) -> usize {
+    subscription.update();
+    let named = subscription.named_first.take();
+    let named = named
+        .and_then(|id| subscription.images.iter().position(|it| it.image.correlation_id() == id));
+    if subscription.images.len() > ALL_POLLED_MAX {
+        if std::mem::take(&mut subscription.is_awake_stale) {
+            subscription.awake = Awake::new(
+                subscription.images.iter().map(|it| &it.image),
+                subscription.awake.take(),
+            );
+        }
+        if let Some(awake) = &mut subscription.awake {
+            named.into_iter().for_each(|index| awake.begin_next_poll_at(index));
+            return awake.poll((&mut subscription.images, |entry| &mut entry.image), limit, poll);
+        }
+    }
+    let first = named.unwrap_or(if subscription.next < subscription.images.len() {
+        subscription.next
+    } else {
+        0
+    });
+    subscription.next = first + 1;
+    let mut done = 0;
+    let (before, after) = subscription.images.split_at_mut(first);
+    for entry in after.iter_mut().chain(before) {
+        if done >= limit {
+            break;
+        }
+        done += poll(&mut entry.image, limit - done);
+    }
+    done
+}
+
+/// Lets the next poll begin with the image that has this correlation id.
+pub fn begin_next_poll_at(subscription: &mut Subscription, image: CorrelationId) {
+    subscription.named_first = Some(image);
 }
 
 impl Drop for Subscription {

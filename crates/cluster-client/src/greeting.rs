@@ -19,7 +19,7 @@ pub(crate) fn with_greeting(config: &Config, handle: &Handle) -> Config {
         && is_plain(&ingress)
         && is_plain(&egress)
     {
-        let number = handle.random_id();
+        let number = client::random_id(handle);
         config.ingress_channel = ingress.with(key::GREET, number).to_string();
         config.egress_channel = egress.with(key::GREET, number).to_string();
     }

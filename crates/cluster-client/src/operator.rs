@@ -22,7 +22,7 @@ impl OperatorClient {
     /// `members` are consensus endpoints. The answers arrive at the endpoint `local`.
     #[must_use]
     pub fn new(handle: &Handle, members: &[String], local: &str) -> Self {
-        let parameters = format!("term-length=256k|greet={}", handle.random_id());
+        let parameters = format!("term-length=256k|greet={}", client::random_id(handle));
         let channel = format!("aeron:udp?endpoint={local}|{parameters}");
         let mut client = Self {
             handle: handle.clone(),

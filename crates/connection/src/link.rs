@@ -128,7 +128,7 @@ impl Target {
         local_endpoint: &str,
         now: Now,
     ) -> Result<QueryClient, SessionError> {
-        let mut options = QueryOptions::new(client.random_id());
+        let mut options = QueryOptions::new(client::random_id(client));
         // The callers enforce their own time limits.
         options.timeout = Nanos::MAX;
         let (config, credentials) = (self.config(local_endpoint), self.credentials());

@@ -24,7 +24,7 @@ use wire::position::is_term_length;
 use crate::channel::{MTU_MAX, MTU_MIN};
 pub use crate::ports::AddressList;
 pub use congestion_name::CongestionName;
-pub use encryption::{Encryption, EncryptionConfig, HostList};
+pub use encryption::{Encryption, EncryptionConfig, HostList, remember_revocations_in};
 pub use interceptors::{
     FixedLoss, Interceptor, InterceptorConfig, InterceptorList, MultiGapLoss, RandomLoss,
 };
@@ -103,7 +103,7 @@ macro_rules! groups {
                 [$($Type::options()),*].concat()
             }
 
-            #[doc(hidden)]
+            /// Every option with its present value as text, by property name.
             #[must_use]
             pub fn values(&self) -> Vec<(&'static str, String)> {
                 [$(self.$field.values()),*].concat()

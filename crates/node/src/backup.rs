@@ -126,7 +126,7 @@ pub(crate) fn launch_parts(
     }
     check_is_unused(&backup.directory, ports)?;
     config.choose_encryption(Some(&backup), ports)?;
-    config.check_key(false, ports, now)?;
+    crate::config::check_key(&config, false, ports, now)?;
     config.remember_encryption_in(&backup.directory, &*ports.files)?;
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, backup_client) = (client("archive"), client("backup"));

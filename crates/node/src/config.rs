@@ -226,31 +226,6 @@ impl Config {
         Ok(())
     }
 
-    /// Reads the node's key, and checks that it is that of this member. A backup or a standby, for
-    /// which `is_member` is false, may have the key of a backup or of any member.
-    #[doc(hidden)]
-    pub fn check_key(
-        &self,
-        is_member: bool,
-        ports: &Ports,
-        now: Now,
-    ) -> Result<Option<IssuedKey>, driver::LaunchError> {
-        let Some(key) = driver::launch::check_keys(&self.driver.encryption, ports, now)? else {
-            return Ok(None);
-        };
-        let (identity, id) = (&key.identity, self.cluster.member.member_id);
-        let expected = match identity.role() {
-            _ if is_member && identity.member_id() != Some(id) => format!("that of member-{id}"),
-            Role::Member | Role::Backup => return Ok(Some(key)),
-            _ => "the role backup".to_string(),
-        };
-        let error = io::Error::other(format!("it has the key of {identity}, expected {expected}"));
-        Err(driver::LaunchError::Io {
-            path: self.driver.encryption.key_file.clone().unwrap_or_default(),
-            error,
-        })
-    }
-
     /// Copies the secret of the archive to the parts that are its clients.
     fn copy_secret(&mut self) {
         let secret = &self.archive.access.secret;
@@ -331,4 +306,28 @@ impl Config {
         }
         self.copy_secret();
     }
+}
+
+/// Reads the node's key, and checks that it is that of this member. A backup or a standby, for
+/// which `is_member` is false, may have the key of a backup or of any member.
+pub fn check_key(
+    config: &Config,
+    is_member: bool,
+    ports: &Ports,
+    now: Now,
+) -> Result<Option<IssuedKey>, driver::LaunchError> {
+    let Some(key) = driver::launch::check_keys(&config.driver.encryption, ports, now)? else {
+        return Ok(None);
+    };
+    let (identity, id) = (&key.identity, config.cluster.member.member_id);
+    let expected = match identity.role() {
+        _ if is_member && identity.member_id() != Some(id) => format!("that of member-{id}"),
+        Role::Member | Role::Backup => return Ok(Some(key)),
+        _ => "the role backup".to_string(),
+    };
+    let error = io::Error::other(format!("it has the key of {identity}, expected {expected}"));
+    Err(driver::LaunchError::Io {
+        path: config.driver.encryption.key_file.clone().unwrap_or_default(),
+        error,
+    })
 }

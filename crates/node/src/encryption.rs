@@ -70,7 +70,7 @@ impl Config {
     }
 
     /// Prepares the launch of driver and archive beside this cluster directory. Call
-    /// [`Config::choose_encryption`] and [`Config::check_key`] first.
+    /// [`Config::choose_encryption`] and [`check_key`](crate::config::check_key) first.
     pub(crate) fn remember_encryption_in(
         &mut self,
         directory: &Path,
@@ -79,7 +79,7 @@ impl Config {
         // The archive need not check the node's own driver.
         self.archive.access.encryption = Some(Encryption::Off);
         let encryption = &mut self.driver.encryption;
-        encryption.remember_revocations_in(directory);
+        driver::config::remember_revocations_in(encryption, directory);
         if encryption.mode != Some(Encryption::Require) || encryption.key_file.is_some() {
             return Ok(());
         }

@@ -130,7 +130,7 @@ pub fn launch(
         return Err(LaunchError::Services { given, configured: configured.min(service_count) });
     }
     config.choose_encryption(None, ports)?;
-    config.check_key(true, ports, now)?;
+    crate::config::check_key(&config, true, ports, now)?;
     config.cluster.is_log_synced = config.is_synced();
     config.remember_encryption_in(&config.cluster.member.directory.clone(), &*ports.files)?;
     let termination_timeout = config.cluster.timeouts.termination_timeout;
@@ -204,7 +204,6 @@ fn close_driver(driver: &mut DriverAgents, now: Now) {
 impl NodeAgents {
     /// Makes the node call `observer` after each pass of its consensus module. Simulation tests
     /// check their invariants with it.
-    #[doc(hidden)]
     pub fn observe_module(&mut self, observer: impl FnMut(&ConsensusModule) + Send + 'static) {
         self.observer = Some(Box::new(observer));
     }

@@ -94,12 +94,6 @@ impl Secret {
         self.second.clone_from(&second.bytes);
     }
 
-    /// The secret, and then the second one if there is one.
-    #[doc(hidden)]
-    pub fn accepted(&self) -> impl Iterator<Item = &[u8]> {
-        [&self.bytes[..], &self.second].into_iter().take_while(|bytes| !bytes.is_empty())
-    }
-
     /// Whether a client has sent this secret. Always false while the secret is not known. A byte
     /// order mark and white space at the end do not count: programs often send a whole file.
     ///
@@ -107,7 +101,7 @@ impl Secret {
     /// cannot guess the secret byte by byte. The time may reveal the length of the secret.
     #[must_use]
     pub fn matches(&self, credentials: &[u8]) -> bool {
-        self.accepted().any(|secret| Self::are_equal(essence(secret), essence(credentials)))
+        accepted(self).any(|secret| Self::are_equal(essence(secret), essence(credentials)))
     }
 
     fn are_equal(secret: &[u8], credentials: &[u8]) -> bool {
@@ -120,6 +114,11 @@ impl Secret {
         // Keeps the compiler from ending the loop at the first difference.
         std::hint::black_box(difference) == 0
     }
+}
+
+/// The secret, and then the second one if there is one.
+pub fn accepted(secret: &Secret) -> impl Iterator<Item = &[u8]> {
+    [&secret.bytes[..], &secret.second].into_iter().take_while(|bytes| !bytes.is_empty())
 }
 
 /// A secret without what editors add to a file, unless nothing would be left.

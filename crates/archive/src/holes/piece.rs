@@ -41,7 +41,7 @@ pub(crate) enum Prepared {
 }
 
 /// The bytes of intact frames from `position + offset` on: see
-/// [`ArchiveClient::read_piece`](archive_client::ArchiveClient::read_piece).
+/// [`archive_client::read_piece`].
 pub(crate) fn read_piece(
     inspector: &mut Inspector<'_>,
     Range { start: mut position, end }: Range<i64>,

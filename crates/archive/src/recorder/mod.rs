@@ -227,7 +227,7 @@ impl Recorder {
             let (segments, files) = (&mut *self.segment_jobs, &self.store.files);
             let (totals, cache_limit) = (&mut self.written, &mut self.cache_limit);
             // A leader reads the position of this image to know how far its log is written.
-            let result = session.image.try_block_poll(limit, |block| {
+            let result = client::try_block_poll(&mut session.image, limit, |block| {
                 let begin = files.io_time();
                 let length = i64::try_from(block.bytes.len()).unwrap_or(i64::MAX);
                 let result = writer.write(block.bytes, length, segments);

@@ -91,7 +91,7 @@ impl Twins {
     /// The starts of the holes, a moment later.
     fn holes(&mut self) -> Vec<i64> {
         self.fixture.run(Nanos::from_millis(20));
-        let holes = self.fixture.request(0, |it| it.holes(0)).unwrap();
+        let holes = self.fixture.request(0, |it| archive_client::list_holes(it, 0)).unwrap();
         assert_eq!(holes.unsearched, None);
         holes.ranges.iter().map(|(start, _)| start.0).collect()
     }
@@ -101,11 +101,13 @@ impl Twins {
             let mut outcome = PieceOutcome::Next { position: Position(start), offset: 0 };
             while let PieceOutcome::Next { position, offset } = outcome {
                 // Many frames are longer than such a piece.
-                let piece = self.fixture.request(1, |it| it.read_piece(0, position, offset, 1_000));
-                let (piece, origin) = (piece.unwrap(), PieceOrigin::SameStream);
-                let written = self
+                let piece = self
                     .fixture
-                    .request(0, |it| it.write_piece(0, position, offset, &piece, origin));
+                    .request(1, |it| archive_client::read_piece(it, 0, position, offset, 1_000));
+                let (piece, origin) = (piece.unwrap(), PieceOrigin::SameStream);
+                let written = self.fixture.request(0, |it| {
+                    archive_client::write_piece(it, 0, position, offset, &piece, origin)
+                });
                 outcome = written.unwrap();
             }
             assert_eq!(outcome, PieceOutcome::Closed);
@@ -174,15 +176,21 @@ fn a_replay_from_a_damaged_frame_is_refused_and_one_after_the_hole_works() {
 fn a_wrong_position_of_a_piece_is_no_damage() {
     let mut twins = Twins::new(3);
     for (id, position) in [(0, twins.ends[9] + 32), (0, -32), (0, 7), (0, i64::MAX), (7, 0)] {
-        let piece = twins.fixture.request(0, |it| it.read_piece(id, Position(position), 0, 7_000));
+        let piece = twins
+            .fixture
+            .request(0, |it| archive_client::read_piece(it, id, Position(position), 0, 7_000));
         assert_eq!(piece.unwrap(), [], "{position}");
     }
     assert_eq!((twins.holes(), twins.reported()), (vec![], vec![]));
-    let piece =
-        twins.fixture.request(0, |it| it.read_piece(0, Position(0), 0, usize::MAX)).unwrap();
+    let piece = twins
+        .fixture
+        .request(0, |it| archive_client::read_piece(it, 0, Position(0), 0, usize::MAX))
+        .unwrap();
     assert!(piece.len() > 5_000 && twins.read("0-0.rec").starts_with(&piece));
     let origin = PieceOrigin::SameStream;
-    let outcome = twins.fixture.request(0, |it| it.write_piece(0, Position(0), 0, &piece, origin));
+    let outcome = twins
+        .fixture
+        .request(0, |it| archive_client::write_piece(it, 0, Position(0), 0, &piece, origin));
     assert_eq!(outcome.unwrap(), PieceOutcome::Refused);
 }
 
@@ -286,11 +294,17 @@ fn a_hole_stays_if_its_sync_fails() {
     let start = Position(twins.ends[20]);
     twins.damage(start.0 + 33, &[0xee]);
     twins.fixture.replay(0, 0, None);
-    let piece = twins.fixture.request(1, |it| it.read_piece(0, start, 0, 7_000)).unwrap();
+    let piece =
+        twins.fixture.request(1, |it| archive_client::read_piece(it, 0, start, 0, 7_000)).unwrap();
     // The first sync of a repair covers only the header checksums and the directory.
     twins.fixture.world.disk_faults(twins.fixture.sites[0].host).fail_syncs_after(2, 1);
     let origin = PieceOrigin::SameStream;
-    assert!(twins.fixture.request(0, |it| it.write_piece(0, start, 0, &piece, origin)).is_err());
+    assert!(
+        twins
+            .fixture
+            .request(0, |it| archive_client::write_piece(it, 0, start, 0, &piece, origin))
+            .is_err()
+    );
     assert_eq!(twins.holes(), [start.0]);
     twins.repair();
     twins.cut_power();

@@ -128,13 +128,18 @@ fn execute_here(
     let (member, start_ms) = (member.find()?, os::clock::now().epoch_millis());
     let control = ClusterControl::open(&member.aeron_directory, member.cluster_id)?;
     let errors = || describe::errors_since(&member, start_ms).unwrap_or_default();
-    let (outcome, mut text, leader) = match control.judge(request, timeout)? {
-        Ok(done) => (Outcome::Done, done.text, done.number as i32),
-        Err(control::Failure::Declined(error @ Refusal::Migration(_))) => {
-            (Outcome::Failed, rules::explain_refusal(&error.to_string(), errors), -1)
-        }
-        Err(failure) => (failure.outcome(), control.error_of(failure).to_string(), -1),
-    };
+    let (outcome, mut text, leader) =
+        match host::cluster_control::judge(&control, request, timeout)? {
+            Ok(done) => (Outcome::Done, done.text, done.number as i32),
+            Err(control::Failure::Declined(error @ Refusal::Migration(_))) => {
+                (Outcome::Failed, rules::explain_refusal(&error.to_string(), errors), -1)
+            }
+            Err(failure) => (
+                failure.outcome(),
+                host::cluster_control::error_of(&control, failure).to_string(),
+                -1,
+            ),
+        };
     if matches!(request, Request::Snapshot | Request::Shutdown) {
         let causes = errors().into_iter().filter(|it| it.contains("snapshot"));
         text.extend(causes.map(|it| format!("\n  {it}")));

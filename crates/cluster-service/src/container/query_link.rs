@@ -232,7 +232,8 @@ impl Desk {
                 return Some((AnswerStatus::Unavailable, Nanos(0)));
             }
             encode_into(&begun(host, request, now.0), &mut self.answer);
-            (answers.reserve(NOTICES_LENGTH) && flush(answers, &mut self.answer)).then_some(())?;
+            (client::reserve_pages(answers, NOTICES_LENGTH) && flush(answers, &mut self.answer))
+                .then_some(())?;
             self.end_notice = Some(begun(host, request, 0));
         }
         let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;

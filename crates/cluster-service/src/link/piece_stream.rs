@@ -36,7 +36,7 @@ impl PieceStream {
     pub(crate) fn ask(&mut self, wanted: Wanted, own_channel: &str, handle: &Handle) {
         let stream_id = self.stream_id();
         self.pieces.get_or_insert_with(|| {
-            let channel = handle.open_to("member", &format!("{own_channel}|elastic=true"));
+            let channel = client::open_to(handle, "member", &format!("{own_channel}|elastic=true"));
             Resource::Requested(handle.add_subscription(&channel, stream_id))
         });
         self.unsent = Some(wanted);

@@ -193,7 +193,7 @@ impl LogRepair {
         match self.step {
             Step::Idle(until) => {
                 if is_damaged && now.mono >= until {
-                    self.step = Step::Listing(local.holes(ours.0));
+                    self.step = Step::Listing(archive_client::list_holes(local, ours.0));
                 }
                 return Ok(None);
             }
@@ -210,7 +210,9 @@ impl LogRepair {
                 None => self.index = self.holes.len(),
                 Some(Ok(bytes)) if !bytes.is_empty() => {
                     let origin = PieceOrigin::SameStream;
-                    let request = local.write_piece(ours.0, position, offset, &bytes, origin);
+                    let request = archive_client::write_piece(
+                        local, ours.0, position, offset, &bytes, origin,
+                    );
                     self.step = Step::Writing(request);
                     return Ok(None);
                 }
@@ -224,7 +226,8 @@ impl LogRepair {
             },
         }
         if let Some(place) = wanted.or_else(|| self.holes.get(self.index).map(|hole| (hole.0, 0))) {
-            let request = remote.read_piece(theirs.0, place.0, place.1, PIECE_LENGTH_MAX);
+            let request =
+                archive_client::read_piece(remote, theirs.0, place.0, place.1, PIECE_LENGTH_MAX);
             self.step = Step::Reading(request, place, now.mono + PIECE_TIMEOUT);
             return Ok(None);
         }

@@ -261,7 +261,10 @@ impl LogCopy {
         if let Some(ours) = &earlier {
             let range = self.known.check(ours, &theirs, source)?;
             if ours.stop_timestamp_ms.is_none() {
-                return Ok(State::OpenEnd(Box::new((ours.clone(), theirs)), local.holes(ours.id)));
+                return Ok(State::OpenEnd(
+                    Box::new((ours.clone(), theirs)),
+                    archive_client::list_holes(local, ours.id),
+                ));
             } else if let Some(range) = range {
                 let scan = TermScan::begin(local, RecordingId(ours.id), range, now);
                 return Ok(State::CompareTerm(Box::new((ours.clone(), theirs, scan))));

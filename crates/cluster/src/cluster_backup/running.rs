@@ -402,7 +402,8 @@ impl Running {
             damaged: self.damage.beyond_repair.filter(|_| deletes_log),
         };
         let has_identity = matches!(source.identity, SourceIdentity::Known(_));
-        let holes = (has_tried_all && has_identity).then(|| archive.holes(source.log.0));
+        let holes = (has_tried_all && has_identity)
+            .then(|| archive_client::list_holes(&mut archive, source.log.0));
         self.files.on_source(&source);
         let log_id = self.recording_log.recording_id();
         let newest_term = self.recording_log.terms().into_iter().max_by_key(|it| it.term);

@@ -121,8 +121,8 @@ impl Ingress {
         Self {
             handle: handle.clone(),
             stream_id: StreamId(config.ingress_stream_id),
-            channel: handle.open_to(AUDIENCE, &channel.to_string()),
-            has_key: handle.has_key(),
+            channel: client::open_to(handle, AUDIENCE, &channel.to_string()),
+            has_key: client::has_key(handle),
             is_shared: channels::is_ingress_shared(&settings.ingress),
             is_ipc_allowed: config.ingress_ipc_allowed && !settings.ingress.is_ipc(),
             streams: Vec::new(),
@@ -231,7 +231,7 @@ impl Ingress {
             // Successive messages often belong to the same session. Remembering the last session
             // saves a call of `link` for each of them.
             let (mut linked, share) = (None, turn.share(images.len(), limit));
-            count += subscription.poll_images(limit, |image, left| {
+            count += client::poll_images(subscription, limit, |image, left| {
                 let own_id = has_key.then(|| image.session_id());
                 if has_key {
                     handler.begin_image(image.sender());
@@ -273,7 +273,7 @@ impl Ingress {
                 count
             });
             if let Some(image) = turn.end_poll() {
-                subscription.begin_next_poll_at(image);
+                client::begin_next_poll_at(subscription, image);
             }
         }
         count

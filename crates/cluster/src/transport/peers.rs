@@ -137,7 +137,7 @@ pub fn subscribe(
     config: &ChannelsConfig,
 ) -> Pending<Subscription> {
     let channel = channels::consensus_subscription(&settings.peers, &settings.own);
-    let channel = handle.open_to("member,backup", &channel.to_string());
+    let channel = client::open_to(handle, "member,backup", &channel.to_string());
     handle.add_subscription(&channel, StreamId(config.consensus_stream_id))
 }
 

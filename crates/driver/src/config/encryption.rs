@@ -47,12 +47,6 @@ impl EncryptionConfig {
         }
     }
 
-    /// For a driver that runs beside a durable directory.
-    #[doc(hidden)]
-    pub fn remember_revocations_in(&mut self, directory: &std::path::Path) {
-        self.revocations_file.get_or_insert_with(|| directory.join("revoked-keys.txt"));
-    }
-
     pub(super) fn rules(&self) -> [Rule; 2] {
         let has_keys = self.key_file.is_some() || self.secret.is_set();
         [
@@ -70,6 +64,11 @@ impl EncryptionConfig {
             ),
         ]
     }
+}
+
+/// For a driver that runs beside a durable directory.
+pub fn remember_revocations_in(config: &mut EncryptionConfig, directory: &std::path::Path) {
+    config.revocations_file.get_or_insert_with(|| directory.join("revoked-keys.txt"));
 }
 
 /// The value of an option that lists IP addresses.

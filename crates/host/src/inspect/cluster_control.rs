@@ -13,7 +13,8 @@ use runtime::Now;
 use wire::cluster::Role;
 use wire::counters::CounterTypeId;
 
-pub use error::RequestError;
+pub use error::{RequestError, error_of};
+pub use execution::judge;
 
 use crate::inspect::directory::{DirectoryError, DriverDirectory};
 
@@ -91,9 +92,7 @@ impl ClusterControl {
 
     /// The newest comes last. The counter of a killed module stays until the module's Aeron client
     /// has timed out.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn records_of_type(&self, type_id: CounterTypeId) -> Vec<CounterRecord> {
+    fn records_of_type(&self, type_id: CounterTypeId) -> Vec<CounterRecord> {
         let key = self.cluster_id.to_le_bytes();
         let mut records = Vec::from_iter(self.directory.counters().records().filter(|record| {
             record.type_id == type_id

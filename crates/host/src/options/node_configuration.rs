@@ -206,8 +206,7 @@ impl NodeConfiguration {
         if standby_of.is_none() {
             config.choose_encryption(None, &ports).map_err(node::LaunchError::from)?;
         }
-        config
-            .check_key(standby_of.is_none(), &ports, os::clock::now())
+        node::config::check_key(&config, standby_of.is_none(), &ports, os::clock::now())
             .map_err(node::LaunchError::from)?;
         let change = match standby_of {
             None => promotion::prepare(&config, run.promotion, stop, standby::report)?,

@@ -39,7 +39,7 @@ pub(super) struct Consumers {
 impl Consumers {
     pub(super) fn connect((config, secret): (&Config, &[u8]), handle: Handle, now: Now) -> Self {
         let config = Config { egress_stream_id: config.egress_stream_id + 20, ..config.clone() };
-        let mut options = QueryOptions::new(handle.random_id());
+        let mut options = QueryOptions::new(client::random_id(&handle));
         options.timeout = Nanos::MAX;
         let credentials = Box::new(FixedCredentials(secret.to_vec()));
         let client = QueryClient::connect(&config, options, credentials, handle, now);

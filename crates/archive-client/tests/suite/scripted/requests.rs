@@ -363,8 +363,8 @@ fn a_timeout_error_reports_whether_the_request_was_sent() {
 #[test]
 fn a_request_about_holes_times_out_without_harm_if_the_archive_ignores_it() {
     let (mut fixture, mut client) = Fixture::connected();
-    let holes = client.holes(1);
-    let piece = client.read_piece(1, Position(0), 0, 7_000);
+    let holes = coracle_archive_client::list_holes(&mut client, 1);
+    let piece = coracle_archive_client::read_piece(&mut client, 1, Position(0), 0, 7_000);
     fixture.run_for(Nanos::from_secs(2));
     fixture.poll(&mut client);
     assert!(matches!(client.take(holes), Some(Err(RequestError::Timeout { .. }))));

@@ -11,7 +11,7 @@ pub(super) fn check(config: &mut Config, is_member: bool) -> Verdict {
     let now = os::clock::now();
     let key = os::ports(None).map_err(|it| it.to_string()).and_then(|ports| {
         config.choose_encryption(None, &ports).map_err(|it| it.to_string())?;
-        config.check_key(is_member, &ports, now).map_err(|it| it.to_string())
+        node::config::check_key(config, is_member, &ports, now).map_err(|it| it.to_string())
     });
     let holder = match key {
         Err(error) => return Verdict::Failure(error),

@@ -253,7 +253,7 @@ fn a_poll_begins_with_the_image_that_the_caller_has_named() {
     let is_second = |it: &&mut Image| it.session_id() == publications[1].session_id();
     let image = subscription.images_mut().find(is_second).unwrap().correlation_id();
     for _ in 0..3 {
-        subscription.begin_next_poll_at(image);
+        client::begin_next_poll_at(&mut subscription, image);
         assert_eq!(poll_texts(&mut subscription, 1), ["b"]);
     }
     assert_eq!(poll_texts(&mut subscription, 1), ["a"]);
@@ -265,7 +265,7 @@ fn the_named_image_stays_first_when_another_one_closes() {
     let mut third = fixture.exclusive_publication();
     third.offer(b"c").unwrap();
     subscription.update();
-    subscription.begin_next_poll_at(publications[1].registration_id());
+    client::begin_next_poll_at(&mut subscription, publications[1].registration_id());
     fixture.driver.unlink(publications[0].registration_id(), subscription.registration_id());
     fixture.step();
     assert_eq!(poll_texts(&mut subscription, 1), ["b"]);
@@ -353,7 +353,7 @@ fn a_closed_image_is_read_only_on_request_and_if_its_stream_was_revoked() {
         send(&publication, &["1", "2"]);
         let mut image = subscription.take_image(id).unwrap();
         if is_requested {
-            image.outlast_revocation();
+            client::outlast_revocation(&mut image);
         }
         if is_revoked {
             fixture.driver.publications[&id].log.set_revoked();

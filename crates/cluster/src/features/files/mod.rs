@@ -33,7 +33,8 @@ impl Feature for FileRelay {
         let Ok(request) = FileRequest::decode(bytes) else { return };
         let uri = ChannelUri::parse(&String::from_utf8_lossy(request.response_channel));
         let Some(uri) = uri.ok().filter(ChannelUri::is_udp) else { return };
-        let channel = member.handle.open_to("member", &uri.without(key::PEER).to_string());
+        let channel =
+            client::open_to(&member.handle, "member", &uri.without(key::PEER).to_string());
         let response_channel = channel.as_bytes();
         member.facts.file_requests.push(&FileRequest { response_channel, ..request });
     }

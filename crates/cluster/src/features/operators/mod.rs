@@ -142,7 +142,7 @@ impl Operators {
             member.counters.set(row, 0);
         }
         let Member { handle, settings, .. } = member;
-        let requests = handle.has_key().then(|| {
+        let requests = client::has_key(handle).then(|| {
             let channel = channels::consensus_subscription(&settings.peers, &settings.own);
             let channel = channel.with(key::PEER, Role::Operator.word()).to_string();
             Resource::Requested(handle.add_subscription(&channel, STREAM))
@@ -163,7 +163,7 @@ impl Operators {
         let connections = &mut self.connections;
         let is_open = |id| subscription.images().any(|image| image.correlation_id() == id);
         connections.retain(|it| it.request.is_some() || is_open(it.image));
-        subscription.poll_images(CONNECTIONS_MAX, |image, _| {
+        client::poll_images(subscription, CONNECTIONS_MAX, |image, _| {
             let id = image.correlation_id();
             let known = connections.iter().position(|it| it.image == id);
             let is_full = connections.len() >= CONNECTIONS_MAX;

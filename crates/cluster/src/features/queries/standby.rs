@@ -35,7 +35,8 @@ impl StandbyQueries {
     pub(crate) fn new(handle: &Handle, admission: Admission) -> Self {
         let Admission { settings, channels, authenticator, room } = admission;
         let channel = channels::ingress_subscription(&settings.ingress, &settings.own);
-        let channel = handle.open_to(AUDIENCE, &channel.with(key::ELASTIC, true).to_string());
+        let channel =
+            client::open_to(handle, AUDIENCE, &channel.with(key::ELASTIC, true).to_string());
         let pending = handle.add_subscription(&channel, StreamId(channels.ingress_stream_id));
         let queries = Queries::with(handle, &settings, &channels, Some(room));
         Self { ingress: Resource::Requested(pending), queries, authenticator }

@@ -83,7 +83,8 @@ impl Asker {
             (_, Some((request, end))) => (cut(piece.bytes, &request, end), PieceOrigin::SameStream),
             (_, None) => return attempt.exclude(&mut self.sources, sender, false),
         };
-        let write = parts.archive.write_piece(id.0, position, offset, bytes, origin);
+        let write =
+            archive_client::write_piece(parts.archive, id.0, position, offset, bytes, origin);
         attempt.writing = Some((Some(sender), write));
         self.sources.on_data(sender, now.mono);
     }
@@ -177,7 +178,7 @@ impl Asker {
         };
         let writing = seed.map(|frame| {
             let (id, origin) = (subject.recording_id().0, PieceOrigin::SameStream);
-            (None, parts.archive.write_piece(id, position, 0, &frame, origin))
+            (None, archive_client::write_piece(parts.archive, id, position, 0, &frame, origin))
         });
         // The members may have changed since the start.
         let listed = parts.settings.members.iter().map(|it| it.id);

@@ -36,7 +36,8 @@ impl Giver {
             return answer(parts, request, &[], now);
         };
         let position = Position(request.position);
-        let read = parts.archive.read_piece(id.0, position, offset, PIECE_LENGTH_MAX);
+        let read =
+            archive_client::read_piece(parts.archive, id.0, position, offset, PIECE_LENGTH_MAX);
         self.readings.push(Reading { request: *request, claim, read });
     }
 

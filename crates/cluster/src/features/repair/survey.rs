@@ -91,7 +91,7 @@ impl Survey {
         let due = self.damaged.iter_mut().find(|(_, damage)| damage.is_listing_due);
         let Some((&id, damage)) = due else { return 0 };
         damage.is_listing_due = false;
-        self.listing = Some((id, parts.archive.holes(id.0)));
+        self.listing = Some((id, archive_client::list_holes(parts.archive, id.0)));
         1
     }
 

@@ -52,14 +52,12 @@ runtime::config! {
 
 impl SnapshotConfig {
     /// Whether an interval or a length asks for snapshots.
-    #[doc(hidden)]
     #[must_use]
     pub const fn is_scheduled(&self) -> bool {
         self.interval.0.0 > 0 || self.log_length > 0
     }
 
     /// The options by which a typed service takes default snapshots; `None` if it takes none.
-    #[doc(hidden)]
     #[must_use]
     pub fn default_schedule(&self) -> Option<Self> {
         let (interval, log_length) = (self.default_interval, self.default_log_length);

@@ -67,7 +67,7 @@ pub(super) fn poll_members(
     mut on_message: impl FnMut((&[u8], SessionId, Option<&Identity>), &mut BackupQueue),
 ) -> (usize, Vec<PeerError>) {
     let mut refused = Vec::new();
-    let count = subscription.poll_images(FRAGMENT_LIMIT, |image, limit| {
+    let count = client::poll_images(subscription, FRAGMENT_LIMIT, |image, limit| {
         let key = image.sender().cloned();
         if let Some(key) = key.as_ref().filter(|it| it.member_id().is_none()) {
             let (count, error) = receive_from_backup((image, key), limit, assembler, queue);

@@ -60,7 +60,8 @@ impl Proofs {
     }
 
     pub(super) fn set_access(&mut self, access: &MemberAccess) {
-        self.hmacs = access.secret.accepted().flat_map(Hmac::new_from_slice).collect();
+        self.hmacs =
+            runtime::secret::accepted(&access.secret).flat_map(Hmac::new_from_slice).collect();
         self.is_required = access.is_required;
         self.exempt.clone_from(&access.exempt);
     }

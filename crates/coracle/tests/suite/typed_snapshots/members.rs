@@ -145,7 +145,11 @@ impl Members {
                 let control = self.control(id);
                 if control.value_of_type(COMMON.type_id) == Some(rules) {
                     // Followers refuse, and the loop waits for the switch.
-                    let _ = control.judge(Request::Switch(rules as i32), Nanos::from_secs(1));
+                    let _ = host::cluster_control::judge(
+                        &control,
+                        Request::Switch(rules as i32),
+                        Nanos::from_secs(1),
+                    );
                 }
             }
             self.running().all(|id| self.control(id).value_of_type(RULES.type_id) == Some(rules))

@@ -52,20 +52,17 @@ pub enum RequestError {
     Unknown(String),
 }
 
-impl ClusterControl {
-    /// The error for a verdict on a request to this member.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn error_of(&self, failure: Failure) -> RequestError {
-        match failure {
-            Failure::NotLeader => RequestError::NotLeader(self.role()),
-            Failure::Busy => RequestError::Busy,
-            Failure::Suspended => RequestError::Suspended,
-            Failure::NotSuspended => RequestError::NotSuspended,
-            Failure::Unsupported(text) => RequestError::Unsupported(text),
-            Failure::NotTransferred(error) => RequestError::NotTransferred(error),
-            Failure::Unknown(_) => RequestError::Unknown(failure.to_string()),
-            _ => RequestError::Failed(failure.to_string()),
-        }
+/// The error for a verdict on a request to this member.
+#[must_use]
+pub fn error_of(control: &ClusterControl, failure: Failure) -> RequestError {
+    match failure {
+        Failure::NotLeader => RequestError::NotLeader(control.role()),
+        Failure::Busy => RequestError::Busy,
+        Failure::Suspended => RequestError::Suspended,
+        Failure::NotSuspended => RequestError::NotSuspended,
+        Failure::Unsupported(text) => RequestError::Unsupported(text),
+        Failure::NotTransferred(error) => RequestError::NotTransferred(error),
+        Failure::Unknown(_) => RequestError::Unknown(failure.to_string()),
+        _ => RequestError::Failed(failure.to_string()),
     }
 }

@@ -56,28 +56,31 @@ impl ClusterControl {
     }
 
     fn complete(&self, request: Request, timeout: Nanos) -> Result<Done, RequestError> {
-        self.judge(request, timeout)?.map_err(|failure| self.error_of(failure))
+        judge(self, request, timeout)?.map_err(|failure| super::error_of(self, failure))
     }
+}
 
-    /// Makes any request, and waits for the verdict.
-    ///
-    /// # Errors
-    /// The request was not made.
-    #[doc(hidden)]
-    pub fn judge(&self, request: Request, timeout: Nanos) -> Result<Verdict, RequestError> {
-        let deadline = os::clock::now_mono() + timeout;
-        let mut counters = DriverCounters::open(self, request)?;
-        let mut execution = match Execution::begin(request, &mut counters) {
-            Ok(execution) => execution,
-            Err(verdict) => return Ok(verdict),
-        };
-        loop {
-            os::thread::sleep(POLL_INTERVAL);
-            match execution.poll(&mut counters) {
-                Some(verdict) => return Ok(verdict),
-                None if os::clock::now_mono() < deadline => {}
-                None => return Ok(Err(Failure::Unknown(Doubt::Timeout(timeout)))),
-            }
+/// Makes any request, and waits for the verdict.
+///
+/// # Errors
+/// The request was not made.
+pub fn judge(
+    control: &ClusterControl,
+    request: Request,
+    timeout: Nanos,
+) -> Result<Verdict, RequestError> {
+    let deadline = os::clock::now_mono() + timeout;
+    let mut counters = DriverCounters::open(control, request)?;
+    let mut execution = match Execution::begin(request, &mut counters) {
+        Ok(execution) => execution,
+        Err(verdict) => return Ok(verdict),
+    };
+    loop {
+        os::thread::sleep(POLL_INTERVAL);
+        match execution.poll(&mut counters) {
+            Some(verdict) => return Ok(verdict),
+            None if os::clock::now_mono() < deadline => {}
+            None => return Ok(Err(Failure::Unknown(Doubt::Timeout(timeout)))),
         }
     }
 }

@@ -48,7 +48,7 @@ impl Customer {
         oracle: &mut Oracle,
         now: Now,
     ) -> Self {
-        let mut rng = Rng::new(handle.random_id().cast_unsigned(), "customer");
+        let mut rng = Rng::new(client::random_id(&handle).cast_unsigned(), "customer");
         let credentials = || Box::new(FixedCredentials(secret.to_vec()));
         let on_stream = |egress_stream_id| Config { egress_stream_id, ..config.clone() };
         let mut options = QueryOptions::new(rng.next_i64());
