@@ -58,7 +58,7 @@ pub(crate) struct Situation {
     /// The time of the last event in the log, as an offset.
     pub(crate) log_offset: i64,
     pub(crate) quorum: usize,
-    /// Members that run, but report no clock: those of Aeron and of earlier versions.
+    /// Members that run, but report no clock: those of Aeron.
     pub(crate) silent_count: usize,
 }
 

@@ -86,8 +86,9 @@ impl Member {
     }
 }
 
-/// The voters, in the order of the configuration, and the guests (see [`super::change`]). Methods
-/// that count or list members leave the guests out, unless they say otherwise.
+/// The voters, in the order of the configuration, and the guests (see
+/// [`crate::membership::change`]). Methods that count or list members leave the guests out, unless
+/// they say otherwise.
 #[derive(Clone, Debug)]
 pub(crate) struct Members {
     own: MemberId,

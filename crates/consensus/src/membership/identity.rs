@@ -12,7 +12,7 @@
 //! 2. It proposes the newest proposal among these reports, or else a new identity.
 //! 3. The identity is established once a quorum has stored the proposal in that term.
 //!
-//! Members of Aeron and of earlier versions send no reports, and count for neither quorum.
+//! Members of Aeron send no reports, and count for neither quorum.
 
 use alloc::vec::Vec;
 
@@ -231,7 +231,7 @@ fn lead(
 /// What a member has answered to the query of a backup or a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SourceIdentity {
-    /// The member runs Aeron or an earlier version.
+    /// The member runs Aeron.
     #[default]
     Unreported,
     /// The member knows no established identity.

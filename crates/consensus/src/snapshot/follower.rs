@@ -65,7 +65,7 @@ pub(crate) struct FollowerSnapshot {
     pub(crate) count: u64,
     /// Whether an election has cancelled a snapshot that has not ended yet.
     pub(crate) is_abandoned: bool,
-    /// See [`Input::SnapshotOverdue`].
+    /// See [`crate::Input::SnapshotOverdue`].
     pub(crate) is_overdue: bool,
 }
 

@@ -4,7 +4,7 @@
 //! A client acknowledges a notice on its ingress stream, after its last message. So the leader has
 //! appended all messages of the client when the acknowledgement of the pause arrives.
 //!
-//! Clients of Aeron and of earlier Coracle versions ignore notices. The leader can *divert* them
+//! Clients of Aeron ignore notices. The leader can *divert* them
 //! instead: it announces itself as a new leader, with an endpoint that accepts no ingress. Such a
 //! client closes its publication, and its offers fail until the next leader announces itself.
 

@@ -132,7 +132,7 @@ impl Survey {
     }
 
     /// As the leader: whether a member answers no queries, but is a follower that has caught up.
-    /// Such a member runs Aeron or an earlier version of Coracle. It counts for a quorum, but
+    /// Such a member runs Aeron. It counts for a quorum, but
     /// cannot take over.
     fn follows_without_answering(&self, ctx: &Context, id: MemberId) -> bool {
         let is_silent =
