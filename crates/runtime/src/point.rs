@@ -105,24 +105,22 @@ pub fn before_sealing(datagrams: &[&[u8]]) {
     let _ = datagrams;
 }
 
-/// Whether a simulation lets one of these two members stand for an earlier program, which does not
-/// know this message. Always false without the feature `points`.
+/// Lets a simulation replace a message that this member has received from another one, so that
+/// either can stand for an earlier program. Always `None` without the feature `points`.
 #[inline]
 #[must_use]
-pub fn is_message_unknown(members: [i32; 2], template_id: u16) -> bool {
+pub fn rewrite_message(member_id: i32, message: &[u8]) -> Option<Vec<u8>> {
     #[cfg(feature = "points")]
-    return armed::UNKNOWN_MESSAGES.with_borrow(|unknown| {
-        unknown.iter().any(|(member, id)| *id == template_id && members.contains(member))
-    });
+    return armed::REWRITER.with_borrow(|rewriter| rewriter.as_ref()?(member_id, message));
     #[cfg(not(feature = "points"))]
     {
-        let _ = (members, template_id);
-        false
+        let _ = (member_id, message);
+        None
     }
 }
 
 #[cfg(feature = "points")]
-pub use armed::{arm, disarm, inject_bug, set_tap, set_unknown_messages};
+pub use armed::{arm, disarm, inject_bug, set_rewriter, set_tap};
 
 #[cfg(feature = "points")]
 mod armed {
@@ -173,20 +171,20 @@ mod armed {
     }
 
     type Tap = Box<dyn Fn(&[u8])>;
+    type Rewriter = Box<dyn Fn(i32, &[u8]) -> Option<Vec<u8>>>;
 
     /// Shows `tap` each datagram that this thread is about to seal.
     pub fn set_tap(tap: impl Fn(&[u8]) + 'static) {
         TAP.set(Some(Box::new(tap)));
     }
 
-    /// Takes pairs of a member id and a template id.
-    pub fn set_unknown_messages(unknown: Vec<(i32, u16)>) {
-        UNKNOWN_MESSAGES.set(unknown);
+    /// Sets what [`rewrite_message`](super::rewrite_message) does on this thread.
+    pub fn set_rewriter(rewriter: impl Fn(i32, &[u8]) -> Option<Vec<u8>> + 'static) {
+        REWRITER.set(Some(Box::new(rewriter)));
     }
 
     thread_local! {
-        pub(super) static UNKNOWN_MESSAGES: RefCell<Vec<(i32, u16)>> =
-            const { RefCell::new(Vec::new()) };
+        pub(super) static REWRITER: RefCell<Option<Rewriter>> = const { RefCell::new(None) };
         pub(super) static TAP: RefCell<Option<Tap>> = const { RefCell::new(None) };
         static ARMED: RefCell<Vec<ArmedPoint>> = const { RefCell::new(Vec::new()) };
         pub(super) static BUG: Cell<Option<&'static str>> = const { Cell::new(None) };
@@ -207,7 +205,7 @@ mod armed {
     /// Disables faults on this thread. Returns how many faults each point injected.
     pub fn disarm() -> Vec<(Point, u64)> {
         BUG.set(None);
-        UNKNOWN_MESSAGES.take();
+        REWRITER.take();
         let armed = ARMED.take();
         Point::ALL.into_iter().zip(armed.into_iter().map(|point| point.fault_count)).collect()
     }

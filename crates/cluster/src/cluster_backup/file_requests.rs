@@ -1,7 +1,7 @@
 //! Asks members for the files of a snapshot, and receives their pieces.
 //!
-//! A request is appended to a `HeartbeatRequest`, which has the credentials. A member of Aeron or
-//! of an earlier version answers only that, and so shows that it gives no files.
+//! A request is appended to a `HeartbeatRequest`, which has the credentials. A member of Aeron
+//! answers only that, and so shows that it gives no files.
 
 use std::collections::BTreeMap;
 

@@ -143,7 +143,7 @@ impl SnapshotFiles {
             .all(|it| it.oldest.is_none() && it.tables.as_deref().is_none_or(is_swept))
     }
 
-    /// The container of a standby can also copy from members of an earlier version, as a client.
+    /// A standby sends no requests itself, so it learns here that a member runs Aeron.
     pub(super) fn on_source(&mut self, source: &Source) {
         if self.is_standby {
             self.has_old_member = source.identity == SourceIdentity::Unreported;
@@ -173,9 +173,7 @@ impl SnapshotFiles {
         let cause = match (self.state(), failure) {
             (FileState::Whole | FileState::Copying, _) => return None,
             (_, Some(failure)) => failure,
-            (FileState::Unsupported, _) => {
-                "members of Aeron or of an earlier version cannot give its files".to_string()
-            }
+            (FileState::Unsupported, _) => "members of Aeron cannot give its files".to_string(),
             (FileState::Stuck, _) if self.is_standby => {
                 "the services neither write its files, nor get them from a member".to_string()
             }

@@ -60,7 +60,10 @@ pub(super) fn from_members(member: &mut Member, features: &mut Features, now: No
     );
     if peers.inbox.iter().len() > 0 {
         let inbox = std::mem::take(&mut peers.inbox);
-        inbox.iter().for_each(|(template, bytes)| features.route(template, member, bytes, now));
+        for (template, bytes) in inbox.iter() {
+            let rewritten = runtime::point::rewrite_message(member.settings.own.id.0, bytes);
+            features.route(template, member, rewritten.as_deref().unwrap_or(bytes), now);
+        }
         member.peers.inbox = inbox;
     }
     Work::done(fragments)

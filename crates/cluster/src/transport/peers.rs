@@ -31,7 +31,7 @@ use client::{
 };
 use consensus::{Introduction, MemberId, PeerMessage};
 use runtime::identity::Identity;
-use runtime::{Nanos, Now, point};
+use runtime::{Nanos, Now};
 use wire::bytes::{DecodeError, EncodeError, SemanticVersion};
 use wire::cluster::identity::IdentityReport;
 use wire::cluster::peer::Peer;
@@ -386,11 +386,6 @@ impl Peers {
     /// Sends the first `length` bytes of the buffer, with a proof if the cluster has a secret.
     fn send_encoded(&mut self, to: MemberId, mut length: usize) {
         let Some((_, Link::Open(publication))) = self.links.get_mut(&to) else { return };
-        let members = [self.proofs.own_id().0, to.0];
-        let is_unknown = |it: MessageHeader| point::is_message_unknown(members, it.template_id);
-        if point::ARE_BUILT_IN && MessageHeader::decode(&self.buffer).is_ok_and(is_unknown) {
-            return;
-        }
         if let Some(proof) = self.proofs.create(to, &self.buffer[..length]) {
             let end = length + PROOF_LENGTH;
             self.buffer.resize(end.max(self.buffer.len()), 0);

@@ -122,9 +122,7 @@ impl SimulationRun {
         let counted = |it| times.counted(it, self.clock_offset(it), self.world.elapsed());
         let mut offsets: Vec<_> = (0..count).map(counted).collect();
         offsets.sort_unstable();
-        // A leader uses its own time if its quorum needs an earlier member.
-        let index = if self.earlier_members.is_empty() { (count - 1) / 2 } else { count - 1 };
-        times.majority_offset = times.majority_offset.max(Some(offsets[index]));
+        times.majority_offset = times.majority_offset.max(Some(offsets[(count - 1) / 2]));
     }
 
     /// Lets the log follow the clock of this member, as when the member is a quorum alone.

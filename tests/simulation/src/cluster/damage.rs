@@ -160,10 +160,9 @@ impl SimulationRun {
         }
     }
 
-    /// The test does not know which pieces a corrupt disk keeps. An earlier member gives none.
+    /// The test does not know which pieces a corrupt disk keeps.
     fn may_damage(&mut self) -> bool {
         !self.plan.is_hostile
-            && self.earlier_members.is_empty()
             && self.checker.update_corrupt_members(self.world.elapsed()).is_empty()
     }
 
@@ -226,8 +225,7 @@ impl SimulationRun {
         let change =
             Change { offset, bytes: vec![read_file(&self.ports_of(member), &path)?[offset]] };
         let scar = all[member].iter().filter(|it| it.1.path == path).find_map(|it| change.scar(it));
-        let can_repair = self.earlier_members.is_empty();
-        match scar.filter(|scar| can_repair && self.is_survived(member, scar, &all)) {
+        match scar.filter(|scar| self.is_survived(member, scar, &all)) {
             Some(scar) => self.add_scar(member, scar, &mut all),
             None => self.checker.mark_corrupt(member, self.world.elapsed()),
         }

@@ -1,28 +1,19 @@
-//! Members that stand for an earlier Coracle: they lack the newer messages between members.
+//! Members that stand for the last release, whose newest format is 8. They run the present code,
+//! but the newer fields of messages neither leave nor reach them.
 
 use runtime::point;
 use runtime::random::Rng;
 use sim::World;
-use wire::cluster::{clock, files, fingerprint, progress, repair, retention, rules};
+use wire::cluster::feed::encoded;
+use wire::cluster::fingerprint::StateVote;
+use wire::cluster::progress::{AWAITS_REPORTS, ProgressReport};
+use wire::cluster::rules::{RANDOM_FORMAT, ReleaseReport};
 use wire::message::Message;
 
 use super::plan::{FaultKind, Plan, draw_index};
 use super::simulation::SimulationRun;
 use crate::lock;
 
-/// Each message between members that came after format 2, and the last format without it.
-const NEWER_MESSAGES: [(u16, u32); 10] = [
-    (progress::ProgressReport::TEMPLATE_ID, 2),
-    (rules::RulesReport::TEMPLATE_ID, 2),
-    (rules::ReleaseReport::TEMPLATE_ID, 3),
-    (retention::DefaultSnapshots::TEMPLATE_ID, 3),
-    (fingerprint::StateVote::TEMPLATE_ID, 3),
-    (repair::PieceRequest::TEMPLATE_ID, 3),
-    (repair::Piece::TEMPLATE_ID, 3),
-    (repair::CoveredHole::TEMPLATE_ID, 3),
-    (files::FileRequest::TEMPLATE_ID, 3),
-    (clock::ClockReport::TEMPLATE_ID, 3),
-];
 /// The chance of an upgrade at each restart.
 const UPGRADE_CHANCE: f64 = 0.1;
 
@@ -30,8 +21,6 @@ const UPGRADE_CHANCE: f64 = 0.1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct EarlierMembers {
     pub(super) count: usize,
-    /// The newest format that their program has.
-    pub(super) format: u32,
 }
 
 impl EarlierMembers {
@@ -41,7 +30,7 @@ impl EarlierMembers {
         if !is_possible || !requested.is_empty() || rng.chance(0.3) {
             return Self::default();
         }
-        Self { count: 1 + draw_index(rng, plan.quorum()), format: 2 + u32::from(rng.chance(0.6)) }
+        Self { count: 1 + draw_index(rng, plan.quorum()) }
     }
 }
 
@@ -53,9 +42,11 @@ impl SimulationRun {
         if start > 0 && rng.chance(UPGRADE_CHANCE) {
             self.upgrade(member);
         }
-        let lacked = NEWER_MESSAGES.iter().filter(|it| it.1 >= self.plan.earlier.format);
-        let of_member = |&member: &usize| lacked.clone().map(move |it| (member as i32, it.0));
-        point::set_unknown_messages(self.earlier_members.iter().flat_map(of_member).collect());
+        let earlier: Vec<i32> = self.earlier_members.iter().map(|&it| it as i32).collect();
+        point::set_rewriter(move |receiver, message| {
+            let (sender, rewritten) = earlier.first().and_then(|_| in_earlier_form(message))?;
+            (earlier.contains(&sender) || earlier.contains(&receiver)).then_some(rewritten)
+        });
     }
 
     /// Restarts all earlier members with the present program.
@@ -81,4 +72,35 @@ impl SimulationRun {
             lock(&self.oracle).fail(violation);
         }
     }
+}
+
+/// The sender, and the message as the present program reads it from an earlier one. `None` if both
+/// programs write the same.
+fn in_earlier_form(message: &[u8]) -> Option<(i32, Vec<u8>)> {
+    if let Ok(report) = ProgressReport::decode(message) {
+        let earlier = ProgressReport {
+            flags: report.flags & !AWAITS_REPORTS,
+            receiver_incarnation: 0,
+            receiver_candidate_term_id: -1,
+            receiver_log_term_id: -1,
+            receiver_log_position: 0,
+            ..report
+        };
+        return Some((report.member_id, encoded(&earlier)));
+    }
+    if let Ok(vote) = StateVote::decode(message) {
+        let earlier = StateVote {
+            newest_format: RANDOM_FORMAT.cast_signed(),
+            newest_revision: 0,
+            keep_snapshots: 0,
+            waited_s: 0,
+            holds_format: false,
+            older_copy_age_s: -1,
+            ..vote
+        };
+        return Some((vote.member_id, encoded(&earlier)));
+    }
+    let report = ReleaseReport::decode(message).ok()?;
+    let earlier = ReleaseReport { standby_rules: 0, attempt_choices: 0, ..report };
+    Some((report.member_id, encoded(&earlier)))
 }

@@ -346,10 +346,7 @@ fn apply_feature(
             (plan.log_term_length, plan.term_length) =
                 (value.parse().ok()?, words.next()?.parse().ok()?);
         }
-        "earlier" => {
-            let (count, format) = (value.parse().ok()?, words.next()?.parse().ok()?);
-            plan.earlier = EarlierMembers { count, format };
-        }
+        "earlier" => plan.earlier = EarlierMembers { count: value.parse().ok()? },
         "machine-of" => {
             let (member, host) = (value.parse().ok()?, words.next()?.parse().ok()?);
             plan.machines.insert(member, host);
@@ -382,8 +379,8 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     ];
     switches.iter().filter(|it| it.1).try_for_each(|(name, _)| writeln!(f, "{name} yes"))?;
     writeln!(f, "pace {}", plan.pace.name())?;
-    if let EarlierMembers { count: count @ 1.., format } = plan.earlier {
-        writeln!(f, "earlier {count} {format}")?;
+    if let EarlierMembers { count: count @ 1.. } = plan.earlier {
+        writeln!(f, "earlier {count}")?;
     }
     plan.wire.iter().try_for_each(|wire| writeln!(f, "wire {}", wire.name()))?;
     plan.backup.iter().try_for_each(|kind| writeln!(f, "copy {}", kind.name()))?;

@@ -299,7 +299,6 @@ impl SimulationRun {
                 lock(&self.oracle).phase = Phase::Draining;
             }
             let mut reasons = self.describe_missing_recovery();
-            let has_recovered = reasons.is_empty();
             let corrupt = self.checker.update_corrupt_members(self.world.elapsed());
             if !corrupt.is_empty() && !self.plan.is_hostile {
                 reasons = format!("{reasons} corrupt disks: {corrupt:?}");
@@ -317,11 +316,6 @@ impl SimulationRun {
             let has_timed_out = waited >= timeout;
             if self.plan.is_hostile && has_timed_out {
                 return Ok(());
-            }
-            // A hole that no member needs is closed only by pieces, which earlier members lack.
-            if has_timed_out && has_recovered && !self.earlier_members.is_empty() {
-                self.upgrade_all();
-                return self.heal(timeout);
             }
             if waited >= timeout + catch_up_time {
                 let violation =
