@@ -32,8 +32,8 @@ pub use files::{
     directory, loss, mark_file, membership, node_state, persist, recording_log, small_files,
 };
 pub use log::{archive as log_archive, follower as log_follower, publisher as log_publisher};
+pub use member::counters;
 pub use member::launch::{ConsensusModule, LaunchError, launch};
-pub use member::{counters, halt};
-pub use options::{channels, config, members};
+pub use options::{config, members};
 pub use snapshots::{module_state, recording as snapshot_archive};
 pub use transport::{authentication, peers};

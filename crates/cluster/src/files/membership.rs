@@ -128,7 +128,10 @@ pub fn keep_log(files: &Arc<dyn Files>, directory: &Path, member: MemberId) -> i
 /// Encodes memberships for an introduction: one row for each member of each membership. `own` is
 /// the membership that this member uses as a candidate or as the leader.
 #[must_use]
-pub fn to_rows(known: &KnownMemberships, own: Option<&Membership>) -> Vec<wire_introduction::Seat> {
+pub(crate) fn to_rows(
+    known: &KnownMemberships,
+    own: Option<&Membership>,
+) -> Vec<wire_introduction::Seat> {
     let rows = |list: u8, membership: &Membership| {
         let (since, by) = (membership.since.0, membership.by.map_or(-1, |by| by.0));
         let row = move |seat: &Seat| wire_introduction::Seat {
@@ -148,7 +151,7 @@ pub fn to_rows(known: &KnownMemberships, own: Option<&Membership>) -> Vec<wire_i
 /// Decodes the rows of an introduction. Returns the memberships that the sender knows, and the one
 /// that it uses as a candidate or as the leader, if there is one.
 #[must_use]
-pub fn from_rows(
+pub(crate) fn from_rows(
     rows: impl Iterator<Item = wire_introduction::Seat>,
 ) -> (KnownMemberships, Option<Membership>) {
     let mut lists: Vec<(u8, Membership)> = Vec::new();

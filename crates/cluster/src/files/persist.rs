@@ -102,7 +102,7 @@ impl Persister {
 
     /// Returns a message for the error log if `recording.log` has no entries for some terms because
     /// the leadership term jumped too far. Each message is returned once.
-    pub fn take_finding(&mut self) -> Option<String> {
+    pub(crate) fn take_finding(&mut self) -> Option<String> {
         self.finding.take()
     }
 

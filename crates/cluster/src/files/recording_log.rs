@@ -240,7 +240,7 @@ impl RecordingLog {
 
     /// Whether a term lacks the id of the log's recording: see [`RecordingLog::bind`].
     #[must_use]
-    pub fn is_unbound(&self) -> bool {
+    pub(crate) fn is_unbound(&self) -> bool {
         self.terms.iter().any(|term| term.recording_id == NO_RECORDING_ID)
     }
 
@@ -316,7 +316,7 @@ impl RecordingLog {
     ///
     /// # Errors
     /// An I/O error.
-    pub fn end_term(&mut self, term: LeadershipTermId, end: Position) -> io::Result<()> {
+    pub(crate) fn end_term(&mut self, term: LeadershipTermId, end: Position) -> io::Result<()> {
         let known = self.terms.iter().find(|known| known.record.term == term);
         let offset = known.map(|known| known.offset);
         offset.map_or(Ok(()), |offset| self.store_end(offset, end))

@@ -173,7 +173,7 @@ impl LogArchive {
     /// Sets the stream on which the archives of the other members receive requests. The default is
     /// 10, as in Aeron.
     #[must_use]
-    pub const fn with_archive_stream(mut self, stream_id: StreamId) -> Self {
+    pub(crate) const fn with_archive_stream(mut self, stream_id: StreamId) -> Self {
         self.environment.archive_stream = stream_id;
         self
     }
@@ -372,7 +372,7 @@ impl LogArchive {
     }
 
     /// Deletes the recording of a snapshot that failed, so that failures do not fill the disk.
-    pub fn discard_snapshot(&mut self, recording_id: RecordingId, now: Now) {
+    pub(crate) fn discard_snapshot(&mut self, recording_id: RecordingId, now: Now) {
         self.cleanup.delete(&mut self.environment.archive, recording_id, now);
     }
 
@@ -514,7 +514,11 @@ impl LogArchive {
 
     /// The part of [`LogArchive::poll`] for short passes, which handle only frequent events.
     /// Reports how far the log is recorded, because commits wait for that.
-    pub fn poll_recording(&mut self, now: Now, mut on_input: impl FnMut(Input<'static>)) -> Work {
+    pub(crate) fn poll_recording(
+        &mut self,
+        now: Now,
+        mut on_input: impl FnMut(Input<'static>),
+    ) -> Work {
         if !self.is_lost && matches!(self.task, Task::Recording(_)) {
             self.step_task(now);
         }

@@ -48,16 +48,11 @@ pub enum ReadError {
 
 /// Consumes the events of the log. Implemented for the core (crate `consensus`) by [`TimedCore`],
 /// and by tests.
-pub trait LogConsumer {
+pub(crate) trait LogConsumer {
     /// How far the log may be read now. An event can lower the limit.
     fn limit(&self) -> Position;
     /// How far the log was read.
     fn position(&self) -> Position;
-    /// Where the current replay ends; `None` without a replay. Not called by [`LogFollower`]: kept
-    /// for earlier implementations of this trait.
-    fn end(&self) -> Option<Position> {
-        None
-    }
     /// Handles an event of the log ([`Input::Log`]), or only a new position ([`Input::Consumed`]).
     /// The second case occurs if the log was read up to a point at which no event ends. If one
     /// client has several consecutive messages in the log, [`LogFollower`] may skip all but the
@@ -73,7 +68,7 @@ pub trait LogConsumer {
 }
 
 /// The core together with the time of this pass, which the core needs with each event.
-pub struct TimedCore<'a> {
+pub(crate) struct TimedCore<'a> {
     /// The core.
     pub core: &'a mut Consensus,
     /// Time of this pass.
@@ -87,10 +82,6 @@ impl LogConsumer for TimedCore<'_> {
 
     fn position(&self) -> Position {
         self.core.status().log_position
-    }
-
-    fn end(&self) -> Option<Position> {
-        self.core.status().log_end
     }
 
     fn take(&mut self, input: Input<'_>) {
@@ -125,7 +116,7 @@ impl LogFollower {
     /// Creates a reader. `app_version` is the configured version of the application: a log of
     /// another major version is refused.
     #[must_use]
-    pub const fn new(app_version: SemanticVersion) -> Self {
+    pub(crate) const fn new(app_version: SemanticVersion) -> Self {
         Self { app_version, assembler: ImageAssembler::new(), last_read: None, member_list: None }
     }
 
@@ -133,7 +124,7 @@ impl LogFollower {
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub fn poll(
+    pub(crate) fn poll(
         &mut self,
         image: &mut Image,
         fragment_limit: usize,
@@ -235,7 +226,10 @@ impl ReadError {
 /// # Errors
 /// See [`ReadError`]. The position in [`ReadError::Undecodable`] is 0: the caller has to set it.
 #[inline]
-pub fn decode(message: &[u8], ours: SemanticVersion) -> Result<Option<LogEvent<'_>>, ReadError> {
+pub(crate) fn decode(
+    message: &[u8],
+    ours: SemanticVersion,
+) -> Result<Option<LogEvent<'_>>, ReadError> {
     match SessionMessageHeader::split(message) {
         Some((header, _)) => Ok(Some(session_message(header))),
         None => decode_other(message, ours),
@@ -304,7 +298,7 @@ fn decode_other(message: &[u8], ours: SemanticVersion) -> Result<Option<LogEvent
 /// Whether two versions of the application may run one log: their major versions must be equal. A
 /// missing version counts as 0.
 #[must_use]
-pub const fn is_compatible(theirs: SemanticVersion, ours: SemanticVersion) -> bool {
+pub(crate) const fn is_compatible(theirs: SemanticVersion, ours: SemanticVersion) -> bool {
     theirs.major() == ours.major()
 }
 

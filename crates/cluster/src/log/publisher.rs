@@ -29,7 +29,7 @@ pub enum AppendError {
 impl AppendError {
     /// Whether the error concerns only this message, so that other messages can still be appended.
     #[must_use]
-    pub const fn affects_only_this_message(&self) -> bool {
+    pub(crate) const fn affects_only_this_message(&self) -> bool {
         matches!(self, Self::Encode(_) | Self::Offer(OfferError::MessageTooLong { .. }))
     }
 }
@@ -43,7 +43,7 @@ pub struct LogPublisher {
 impl LogPublisher {
     /// Takes over the publication of a new leadership term.
     #[must_use]
-    pub const fn new(publication: ExclusivePublication) -> Self {
+    pub(crate) const fn new(publication: ExclusivePublication) -> Self {
         Self { publication, buffer: Vec::new() }
     }
 
@@ -55,7 +55,7 @@ impl LogPublisher {
 
     /// Maximum length in bytes of a client's or service's message in the log.
     #[must_use]
-    pub fn longest_message(&self) -> usize {
+    pub(crate) fn longest_message(&self) -> usize {
         payload_length_max(self.publication.term_length())
     }
 
@@ -111,7 +111,7 @@ fn outcome(offered: Result<Position, OfferError>) -> Result<Outcome, AppendError
 /// Encodes the header that precedes a session message in the log.
 #[inline]
 #[must_use]
-pub fn session_header(header: SessionHeader) -> [u8; SESSION_HEADER_LENGTH] {
+pub(crate) fn session_header(header: SessionHeader) -> [u8; SESSION_HEADER_LENGTH] {
     let SessionHeader { leadership_term_id, session, timestamp } = header;
     let message = SessionMessageHeader {
         leadership_term_id: leadership_term_id.0,
@@ -131,7 +131,7 @@ pub fn session_header(header: SessionHeader) -> [u8; SESSION_HEADER_LENGTH] {
 ///
 /// # Errors
 /// A field is too long.
-pub fn encode<'a>(
+pub(crate) fn encode<'a>(
     action: &LogAction<'a>,
     before: Position,
     buffer: &mut Vec<u8>,

@@ -6,13 +6,9 @@ use runtime::Nanos;
 use wire::counters::table::{CounterRow, member as rows};
 
 /// Type of the counter by which services and tools find the commit position.
-pub const COMMIT_POSITION_TYPE: CounterTypeId = rows::COMMIT_POSITION.type_id;
+pub(crate) const COMMIT_POSITION_TYPE: CounterTypeId = rows::COMMIT_POSITION.type_id;
 /// Type of the counter whose key names the snapshots that services load at their start.
 pub const RECOVERY_TYPE: CounterTypeId = rows::RECOVERY.type_id;
-/// Type of the counter for the result of the newest snapshot that this member requested as the
-/// leader. Aeron has no such counter. The value is the log position of the snapshot if a quorum has
-/// recorded it, otherwise that position with a minus sign. The value is 0 until there is a result.
-pub const SNAPSHOT_RESULT_TYPE: CounterTypeId = rows::SNAPSHOT_RESULT.type_id;
 /// Type of the counter of a client session.
 pub const SESSION_TYPE: CounterTypeId = rows::SESSION.type_id;
 
@@ -142,13 +138,13 @@ pub struct Labels {
 }
 
 /// The module's counters while the driver creates them.
-pub struct PendingGauges {
+pub(crate) struct PendingGauges {
     pending: Vec<Pending<Counter>>,
     created: Vec<Counter>,
 }
 
 /// The module's counters.
-pub struct Gauges {
+pub(crate) struct Gauges {
     counters: Vec<Counter>,
     /// The core's value that [`Gauges::show`] last stored in each counter; `None` if there is none,
     /// or if it has to be stored again. `show` stores only values that have changed. Otherwise it
@@ -160,7 +156,7 @@ pub struct Gauges {
 impl PendingGauges {
     /// Requests all counters from the driver.
     #[must_use]
-    pub fn ask(handle: &Handle, labels: &Labels) -> Self {
+    pub(crate) fn ask(handle: &Handle, labels: &Labels) -> Self {
         let key = labels.cluster_id.to_le_bytes();
         let ask = |gauge: &Gauge| handle.add_counter(gauge.type_id(), &key, &gauge.label(labels));
         // The list is reversed, because `poll` takes its last entry.
@@ -171,7 +167,7 @@ impl PendingGauges {
     ///
     /// # Errors
     /// See [`AddError`].
-    pub fn poll(&mut self) -> Result<Option<Gauges>, AddError> {
+    pub(crate) fn poll(&mut self) -> Result<Option<Gauges>, AddError> {
         while let Some(next) = self.pending.last_mut() {
             let Some(counter) = next.poll()? else { return Ok(None) };
             self.created.push(counter);
@@ -185,7 +181,7 @@ impl PendingGauges {
 impl Gauges {
     /// Stores the core's values in the counters. Call it once per pass, after the core's actions
     /// were performed.
-    pub fn show(&mut self, core: &Consensus) {
+    pub(crate) fn show(&mut self, core: &Consensus) {
         let all = Gauge::ALL.into_iter().zip(&mut self.counters).zip(&mut self.last_stored);
         for ((gauge, counter), last_stored) in all {
             let value = gauge.value(core);
@@ -200,7 +196,7 @@ impl Gauges {
     /// next [`Gauges::show`] replaces the command by the core's value. That value equals the
     /// command until the core has carried the command out, so the operator still sees the command
     /// meanwhile.
-    pub fn take_request(&mut self) -> Option<Control> {
+    pub(crate) fn take_request(&mut self) -> Option<Control> {
         let index = Gauge::ALL.iter().position(|&gauge| gauge == Gauge::ControlToggle)?;
         let counter = self.counters.get(index)?;
         let value = counter.get();
@@ -219,7 +215,7 @@ impl Gauges {
     }
 
     /// The counter of a gauge, so that the agent can set it.
-    pub fn get_mut(&mut self, gauge: Gauge) -> Option<&mut Counter> {
+    pub(crate) fn get_mut(&mut self, gauge: Gauge) -> Option<&mut Counter> {
         self.counters.get_mut(Gauge::ALL.iter().position(|&it| it == gauge)?)
     }
 }
@@ -235,7 +231,7 @@ fn is_request(last_stored: Option<i64>, value: i64) -> bool {
 
 /// The command for a value of the control toggle (type 202); `None` if the value is no command.
 #[must_use]
-pub fn control(toggle: i64) -> Option<Control> {
+pub(crate) fn control(toggle: i64) -> Option<Control> {
     let meanings = [
         (Toggle::Suspend, Control::Suspend),
         (Toggle::Resume, Control::Resume),
@@ -256,7 +252,7 @@ pub fn control(toggle: i64) -> Option<Control> {
 /// 32 recording id i64 of each service
 /// ```
 #[must_use]
-pub fn recovery(set: Option<&SnapshotSet>, cluster_id: i32) -> (Vec<u8>, String) {
+pub(crate) fn recovery(set: Option<&SnapshotSet>, cluster_id: i32) -> (Vec<u8>, String) {
     let (term, position, timestamp) =
         set.map_or((-1, 0, 0), |set| (set.term.0, set.position.0, set.timestamp));
     let services = set.map_or(&[][..], |set| &set.services[..]);

@@ -5,12 +5,11 @@ mod obstacle;
 
 use consensus::{ClockNotice, Halt};
 
-pub use obstacle::describe_obstacle;
 pub(crate) use obstacle::{Absence, Evidence, explain};
 
 /// Describes why a member ended, in one sentence without a full stop.
 #[must_use]
-pub fn describe(reason: &Halt) -> String {
+pub(crate) fn describe(reason: &Halt) -> String {
     match reason {
         Halt::CommittedCut { leader, term, position, committed } => format!(
             "member {} leads term {}, but lacks committed messages: its log matches this one only \
@@ -51,7 +50,7 @@ pub fn describe(reason: &Halt) -> String {
 
 /// Describes a problem of the wall clock, and its effect.
 #[must_use]
-pub fn describe_clock(notice: &ClockNotice) -> String {
+pub(crate) fn describe_clock(notice: &ClockNotice) -> String {
     let seconds = |nanos: i64| nanos / 1_000_000_000;
     match notice {
         // The monotonic time of a node leaves out pauses, so a pause looks like a step forward.

@@ -10,7 +10,7 @@ pub mod counters;
 mod durations;
 mod errors;
 mod event_log;
-pub mod halt;
+pub(crate) mod halt;
 pub(crate) mod injected_bugs;
 mod inputs;
 pub(crate) mod launch;

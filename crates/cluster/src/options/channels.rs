@@ -10,7 +10,7 @@ use crate::options::members::ClusterMember;
 /// The position at which a new publication continues the log, and the parameters of the log that
 /// this publication must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogEnd {
+pub(crate) struct LogEnd {
     /// Initial term id of the log.
     pub initial_term_id: TermId,
     /// Term length of the log in bytes: a power of two.
@@ -23,7 +23,7 @@ pub struct LogEnd {
 
 /// The tags by which other clients of the same driver refer to the log's channel and stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tags {
+pub(crate) struct Tags {
     /// Tag of the channel.
     pub channel: i64,
     /// Tag of the publication or subscription.
@@ -33,14 +33,14 @@ pub struct Tags {
 /// Channel on which a member receives messages of other members. If the configured channel has no
 /// endpoint, adds the member's own consensus endpoint.
 #[must_use]
-pub fn consensus_subscription(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
+pub(crate) fn consensus_subscription(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
     with_endpoint(channel, &own.consensus)
 }
 
 /// Channel on which the member `own` sends messages to `peer`. With `binds_source`, it sends them
 /// from the address of its own consensus endpoint.
 #[must_use]
-pub fn consensus_publication(
+pub(crate) fn consensus_publication(
     channel: &ChannelUri,
     own: &ClusterMember,
     peer: &ClusterMember,
@@ -53,20 +53,20 @@ pub fn consensus_publication(
 /// Channel on which a member receives messages of clients. The driver does not open a lost image
 /// again (`rejoin=false`), because the messages in between would be missing.
 #[must_use]
-pub fn ingress_subscription(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
+pub(crate) fn ingress_subscription(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
     with_endpoint(channel, &own.ingress).with(key::REJOIN, false).with(key::RELIABLE, true)
 }
 
 /// Whether all members share one ingress endpoint, so that only the leader receives from clients.
 #[must_use]
-pub fn is_ingress_shared(channel: &ChannelUri) -> bool {
+pub(crate) fn is_ingress_shared(channel: &ChannelUri) -> bool {
     channel.has(key::ENDPOINT)
 }
 
 /// Builds a destination from `endpoint`, and from the media and the interface of `channel`. The
 /// other parameters of `channel` are left out.
 #[must_use]
-pub fn destination(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
+pub(crate) fn destination(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
     let uri = ChannelUri::new(channel.media()).with(key::ENDPOINT, endpoint);
     match channel.value(key::INTERFACE) {
         Some(interface) => uri.with(key::INTERFACE, interface),
@@ -77,14 +77,14 @@ pub fn destination(channel: &ChannelUri, endpoint: &str) -> ChannelUri {
 /// Whether the leader sends the log to each member separately. If the channel has an endpoint, all
 /// members receive the log by multicast on that endpoint.
 #[must_use]
-pub fn is_log_multi_destination(channel: &ChannelUri) -> bool {
+pub(crate) fn is_log_multi_destination(channel: &ChannelUri) -> bool {
     channel.is_udp() && !channel.has(key::ENDPOINT)
 }
 
 /// Whether a channel may be configured for the log. It must not set a position, because
 /// [`log_publication`] sets the position at which the log continues.
 #[must_use]
-pub fn is_log_channel(channel: &ChannelUri) -> bool {
+pub(crate) fn is_log_channel(channel: &ChannelUri) -> bool {
     ![key::INITIAL_TERM_ID, key::TERM_ID, key::TERM_OFFSET].iter().any(|key| channel.has(key))
 }
 
@@ -96,7 +96,7 @@ pub fn is_log_channel(channel: &ChannelUri) -> bool {
 /// With `binds_source`, the leader sends from the address of its own log endpoint, unless the
 /// configured channel has an endpoint.
 #[must_use]
-pub fn log_publication(
+pub(crate) fn log_publication(
     channel: &ChannelUri,
     own: &ClusterMember,
     tags: Tags,
@@ -130,7 +130,7 @@ pub fn log_publication(
 /// Channel with which the leader's archive records the publication of the log. Tag and session id
 /// identify the publication.
 #[must_use]
-pub fn log_recording(channel: &ChannelUri, tags: Tags, session: SessionId) -> ChannelUri {
+pub(crate) fn log_recording(channel: &ChannelUri, tags: Tags, session: SessionId) -> ChannelUri {
     ChannelUri::new(channel.media())
         .with(key::TAGS, tags.channel)
         .with(key::SESSION_ID, session.0)
@@ -140,7 +140,7 @@ pub fn log_recording(channel: &ChannelUri, tags: Tags, session: SessionId) -> Ch
 /// Channel with which the leader's services subscribe to the publication of the log: as spies, or
 /// by IPC if the log has an IPC channel.
 #[must_use]
-pub fn log_for_leading_services(
+pub(crate) fn log_for_leading_services(
     channel: &ChannelUri,
     tags: Tags,
     session: SessionId,
@@ -152,7 +152,7 @@ pub fn log_for_leading_services(
 /// Channel of a follower's subscription to the log. Module, services and archive refer to its tags,
 /// so that they share one image. The destinations are added later.
 #[must_use]
-pub fn log_subscription(channel: &ChannelUri, tags: Tags, session: SessionId) -> ChannelUri {
+pub(crate) fn log_subscription(channel: &ChannelUri, tags: Tags, session: SessionId) -> ChannelUri {
     let mut uri = ChannelUri::new(channel.media())
         .with(key::TAGS, format_tags(tags))
         .with(key::CONTROL_MODE, "manual")
@@ -170,7 +170,7 @@ pub fn log_subscription(channel: &ChannelUri, tags: Tags, session: SessionId) ->
 
 /// The destination on which a follower receives the live log.
 #[must_use]
-pub fn live_destination(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
+pub(crate) fn live_destination(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri {
     if is_log_multi_destination(channel) { destination(channel, &own.log) } else { channel.clone() }
 }
 
@@ -178,7 +178,7 @@ pub fn live_destination(channel: &ChannelUri, own: &ClusterMember) -> ChannelUri
 /// of the live log, so that the follower receives both in one image. The end of the replay does not
 /// end that image (`eos=false`).
 #[must_use]
-pub fn catchup_replay(
+pub(crate) fn catchup_replay(
     channel: &ChannelUri,
     endpoint: &str,
     session: SessionId,
@@ -201,7 +201,7 @@ pub fn catchup_replay(
 ///
 /// # Errors
 /// The client's channel is invalid, and there is a template.
-pub fn refine_response_channel(
+pub(crate) fn refine_response_channel(
     channel: &str,
     template: Option<&ChannelUri>,
     is_ipc_allowed: bool,
@@ -220,7 +220,7 @@ pub fn refine_response_channel(
 /// Adds a term length in bytes to a response channel, so that responses may be as long as requests.
 /// A channel that is invalid, or has a term length already, stays unchanged.
 #[must_use]
-pub fn with_term_length(channel: &str, term_length: i32) -> String {
+pub(crate) fn with_term_length(channel: &str, term_length: i32) -> String {
     match ChannelUri::parse(channel) {
         Ok(uri) if !uri.has(key::TERM_LENGTH) => {
             uri.with(key::TERM_LENGTH, term_length).to_string()

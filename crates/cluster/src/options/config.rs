@@ -20,7 +20,7 @@ pub use crate::options::config_error::ConfigError;
 use crate::options::members::{self, ClusterMember};
 
 /// Maximum number of services of a member: the key of the recovery counter has no space for more.
-pub const SERVICE_COUNT_MAX: i32 = 10;
+pub(crate) const SERVICE_COUNT_MAX: i32 = 10;
 
 /// The default application version, as in Aeron.
 pub const APP_VERSION: SemanticVersion = SemanticVersion::new(0, 0, 1);

@@ -159,7 +159,7 @@ impl Loader {
 /// Describes which members lack the snapshot, for the error log. `None` if all members have the
 /// snapshot.
 #[must_use]
-pub fn describe(result: &SnapshotResult) -> Option<String> {
+pub(crate) fn describe(result: &SnapshotResult) -> Option<String> {
     if result.missing.is_empty() {
         return None;
     }

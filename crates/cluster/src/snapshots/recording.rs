@@ -220,7 +220,7 @@ impl SnapshotLoad {
 
     /// Checks only that the archive has the recording and that it has stopped, without a replay.
     #[must_use]
-    pub fn without_reading(self) -> Self {
+    pub(crate) fn without_reading(self) -> Self {
         Self { skips_reading: true, ..self }
     }
 

@@ -37,7 +37,7 @@ impl Verdict {
     /// The decision for the core (crate `consensus`); `None` while it is pending. A client whose
     /// principal is too long is rejected.
     #[must_use]
-    pub fn for_core(&self) -> Option<consensus::Verdict<'_>> {
+    pub(crate) fn for_core(&self) -> Option<consensus::Verdict<'_>> {
         Some(match self {
             Self::Pending => return None,
             Self::Accepted { principal } if principal.len() > consensus::PRINCIPAL_BYTES_MAX => {

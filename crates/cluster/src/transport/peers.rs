@@ -13,14 +13,14 @@
 //! of the message, with the secret as its key.
 
 mod backups;
-pub mod codec;
+pub(crate) mod codec;
 mod contact;
 mod identities;
 mod introduction;
 mod machines;
 pub(crate) mod notice;
 mod proofs;
-pub mod request;
+pub(crate) mod request;
 pub(crate) mod routes;
 mod senders;
 
@@ -186,7 +186,7 @@ impl Peers {
 
     /// Authenticates the messages between members according to `access`.
     #[must_use]
-    pub fn with_access(mut self, access: &MemberAccess) -> Self {
+    pub(crate) fn with_access(mut self, access: &MemberAccess) -> Self {
         self.proofs.set_access(access);
         self
     }
@@ -237,7 +237,7 @@ impl Peers {
     /// cluster, or lists the same hosts with different member ids. They also drop messages that
     /// lack a valid proof (HMAC) although one is required, those of a second machine with the same
     /// member id, and those of a member with another history (docs/operating/log-identity.md).
-    pub fn receive_introduced(
+    pub(crate) fn receive_introduced(
         &mut self,
         mut on_message: impl FnMut(Option<(MemberId, Introduction)>, PeerMessage),
         mut on_error: impl FnMut(PeerError),
@@ -324,7 +324,7 @@ impl Peers {
 
     /// Removes and returns the oldest message of a backup or a standby that [`Peers::receive`] has
     /// read.
-    pub fn next_from_backup(&mut self) -> Option<FromBackup> {
+    pub(crate) fn next_from_backup(&mut self) -> Option<FromBackup> {
         self.from_backups.messages.pop_front()
     }
 
@@ -359,7 +359,7 @@ impl Peers {
     ///
     /// # Errors
     /// The message cannot be encoded.
-    pub fn send_introduced(
+    pub(crate) fn send_introduced(
         &mut self,
         to: MemberId,
         message: &PeerMessage,

@@ -39,7 +39,7 @@ pub fn parse_limit(text: &str) -> Result<(Limit, u64), String> {
 
 /// The output of `coracle limits`. `values` has the number and the value of each limit, and
 /// `constants` the program's value of those that an operator has changed.
-pub fn limits_overview(
+pub(crate) fn limits_overview(
     values: impl IntoIterator<Item = (i32, i64)>,
     constants: impl IntoIterator<Item = (i32, i64)>,
 ) -> String {

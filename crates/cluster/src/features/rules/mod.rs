@@ -19,9 +19,9 @@ use wire::cluster::rules::{
 use wire::message::Message as _;
 use wire::position::Position;
 
-pub(crate) use limits::setting_text;
-pub use limits::{limits_overview, parse_limit};
-pub use overview::overview;
+pub use limits::parse_limit;
+pub(crate) use limits::{limits_overview, setting_text};
+pub(crate) use overview::overview;
 pub(crate) use standbys::Standbys;
 
 use crate::features::operators::control::{Failure, Refusal, Request};

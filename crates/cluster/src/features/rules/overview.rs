@@ -2,7 +2,7 @@
 
 /// The output of `coracle rules`. `members` has the id and the newest rules of each, and
 /// `standbys` the value of [`STANDBY_RULES`](super::STANDBY_RULES).
-pub fn overview(
+pub(crate) fn overview(
     rules: i64,
     members: impl IntoIterator<Item = (i32, i64)>,
     standbys: i64,

@@ -86,13 +86,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) absence: &'a dyn Fn(MemberId) -> Absence,
 }
 
-/// Describes why no leader can be elected, and what an operator can do. The error log of a member
-/// has more exact texts, because the member also knows why the others are missing.
-#[must_use]
-pub fn describe_obstacle(obstacle: &Obstacle) -> String {
-    explain(obstacle, &Evidence { leader: None, has_log: false, absence: &|_| Absence::Silent })
-}
-
+/// Describes why no leader can be elected, and what an operator can do.
 pub(crate) fn explain(obstacle: &Obstacle, evidence: &Evidence<'_>) -> String {
     if let Some(leader) = evidence.leader {
         return explain_leader(leader, (evidence.absence)(leader));

@@ -23,7 +23,7 @@ const SNAPSHOT_FAILED_FLAG: u8 = 8;
 ///
 /// # Errors
 /// The buffer is too short, or a field is too long.
-pub fn encode(
+pub(crate) fn encode(
     message: &PeerMessage,
     app_version: SemanticVersion,
     buffer: &mut [u8],
@@ -152,7 +152,7 @@ fn new_term_to_wire(
 /// for example a backup's query. Also returns `None` for a catch-up position whose endpoint is not
 /// valid UTF-8.
 #[must_use]
-pub fn from_wire(message: &Peer<'_>) -> Option<PeerMessage> {
+pub(crate) fn from_wire(message: &Peer<'_>) -> Option<PeerMessage> {
     Some(match message {
         Peer::CanvassPosition(m) => PeerMessage::CanvassPosition(CanvassPosition {
             log_leadership_term_id: LeadershipTermId(m.log_leadership_term_id),

@@ -194,10 +194,6 @@ impl Proofs {
         self.cluster_id
     }
 
-    pub(super) const fn own_id(&self) -> MemberId {
-        self.own_id
-    }
-
     /// Whether this member refuses messages of `member` that lack a valid proof. `member` is `None`
     /// for a message that does not name its sender. Such a message needs a proof only if no member
     /// is exempt, because an exempt member may have sent it.

@@ -42,7 +42,7 @@ pub(crate) fn with_standby(channel: ChannelUri, rules: i32, interval: Nanos) -> 
 
 /// A message of a backup or a standby to this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FromBackup {
+pub(crate) enum FromBackup {
     /// A request, which opens a session.
     Request(Request),
     /// The answer to a challenge of the authenticator.
@@ -58,7 +58,7 @@ pub enum FromBackup {
 
 /// A request, and where to send the reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
+pub(crate) struct Request {
     /// Id of the request, which the reply repeats.
     pub correlation_id: i64,
     /// What the sender requests.
@@ -87,7 +87,7 @@ pub(crate) struct ForFile {
 
 /// What a backup or a standby requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestKind {
+pub(crate) enum RequestKind {
     /// The recordings of the log and of a snapshot.
     Query {
         /// Selects the newest snapshot at or before this position, or the oldest one if all are
@@ -147,7 +147,7 @@ impl Request {
 /// Converts a request or a challenge response. Returns `None` for any other type of message, such
 /// as a vote. Also returns `None` if the response channel is not valid UTF-8.
 #[must_use]
-pub fn from_wire(message: &Peer<'_>) -> Option<FromBackup> {
+pub(crate) fn from_wire(message: &Peer<'_>) -> Option<FromBackup> {
     let (correlation_id, kind, version, channel, stream_id, credentials) = match message {
         Peer::BackupQuery(m) => {
             // A missing position and -1 both request the newest snapshot.

@@ -35,7 +35,7 @@ const WAITING_MAX: usize = 8;
 
 const NO_COUNTER: Failure = Failure::Unsupported(
     "this member runs Aeron, which lacks this request, or an earlier Coracle: use the `coracle` of \
-     that build, or --remote",
+     that build, or --key-file",
 );
 const UNKNOWN_REQUEST: Failure =
     Failure::Unsupported("this member does not know the request: upgrade it");
