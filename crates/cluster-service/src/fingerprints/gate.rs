@@ -332,7 +332,7 @@ impl Gate {
         }
     }
 
-    /// For a snapshot that [`Self::allows_snapshot`]; `None` while the log has no markers.
+    /// For a snapshot that `allows_snapshot`; `None` while the log has no markers.
     #[must_use]
     pub fn record(&self) -> Option<SnapshotFingerprint> {
         self.is_active().then_some(SnapshotFingerprint {
