@@ -35,7 +35,7 @@ struct Arguments {
     #[arg(long, default_value_t = 0)]
     late: usize,
     /// Switch off this rule: p1 to p3, l1 to l4, f1 to f6, v1 to v3, r1 to r6 or h1 to h4
-    /// (docs/internals/election.md), or commit, vote, known, store, settle, disk, link, service,
+    /// (docs/internals/election.md), or commit, vote, known, store, settle, stall,
     /// state, aside, veto, gap, loss, term, copy, own, quorum, identity, reread or end
     /// (docs/internals/model-check.md). May be repeated. With --mutations: test only these rules.
     #[arg(long)]

@@ -99,9 +99,7 @@ fn mutants() -> Vec<Mutant> {
         mutant("h3", ExpectedFailure::Violation, 2, 1),
         mutant("h4", ExpectedFailure::Violation, 3, 1),
         mutant("vote", ExpectedFailure::Violation, 2, 1),
-        mutant("disk", ExpectedFailure::StuckState, 1, 2),
-        mutant("link", ExpectedFailure::StuckState, 1, 2),
-        mutant("service", ExpectedFailure::StuckState, 1, 2),
+        mutant("stall", ExpectedFailure::StuckState, 1, 2),
         mutant("state", ExpectedFailure::StuckState, 1, 2),
         mutant("aside", ExpectedFailure::StuckState, 1, 2),
         mutant("veto", ExpectedFailure::StuckState, 1, 2),
@@ -192,11 +190,8 @@ pub fn conditions_for(setup: &Setup) -> Vec<Conditions> {
     };
     let needs_rule = |conditions: &Conditions| match conditions.fault {
         _ if conditions.like_aeron.is_some() => false,
-        Some((_, Fault::Disk)) => rule == ProgressRule::GiveWayForRecording,
-        Some((_, Fault::Link)) => {
-            matches!(rule, ProgressRule::GiveWayForReplication | ProgressRule::StandAside)
-        }
-        Some((_, Fault::Service)) => rule == ProgressRule::GiveWayForService,
+        Some((_, Fault::Disk | Fault::Service)) => rule == ProgressRule::GiveWay,
+        Some((_, Fault::Link)) => matches!(rule, ProgressRule::GiveWay | ProgressRule::StandAside),
         Some((_, Fault::State)) => rule == ProgressRule::GiveWayForState,
         Some((_, Fault::Bridge(_))) => rule == ProgressRule::LimitVeto,
         Some((_, Fault::Dead)) | None => false,

@@ -229,9 +229,7 @@ impl Setup {
 
 fn progress_rule_named(name: &str) -> Option<ProgressRule> {
     Some(match name.to_ascii_lowercase().as_str() {
-        "disk" => ProgressRule::GiveWayForRecording,
-        "link" => ProgressRule::GiveWayForReplication,
-        "service" => ProgressRule::GiveWayForService,
+        "stall" => ProgressRule::GiveWay,
         "state" => ProgressRule::GiveWayForState,
         "aside" => ProgressRule::StandAside,
         "veto" => ProgressRule::LimitVeto,

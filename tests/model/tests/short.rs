@@ -220,12 +220,12 @@ fn a_sound_quorum_serves_under_each_lasting_fault_also_beside_a_member_like_aero
 
 #[test]
 fn a_leader_with_a_hung_disk_gives_way_also_to_members_that_catch_up() {
-    assert!(mutation::test_rule("disk", || Duration::ZERO).unwrap().is_found);
+    assert!(mutation::test_rule("stall", || Duration::ZERO).unwrap().is_found);
 }
 
 #[test]
 fn the_liveness_check_fails_without_each_rule_for_stalled_leaders() {
-    for rule in ["disk", "link", "service", "state", "aside"] {
+    for rule in ["stall", "state", "aside"] {
         let setup = Setup::new(1, 2).without(rule).unwrap();
         let liveness = run(setup).0.liveness_under(&mutation::conditions_for(&setup), 200);
         assert!(liveness.stuck.is_some(), "{rule}");

@@ -30,8 +30,8 @@
 //! be repaired (I-55), and there must be no further election (I-21).
 //!
 //! Some runs then get faults that last. While a sound, connected majority exists, each message must
-//! be answered within a bound (I-36). If all members are equally slow, the leader must stay (I-37).
-//! A stuck member must not stop the purges of the others (I-38).
+//! be answered within a bound (I-36). Slow members may cause at most three elections (I-37). A
+//! stuck member must not stop the purges of the others (I-38).
 
 mod backup;
 mod careless_operator;
@@ -156,6 +156,33 @@ pub struct Failure {
 #[must_use]
 pub fn names_invariant(description: &str, id: &str) -> bool {
     description.contains(&format!("{id}:")) || id == "I-13" && description.contains("with overflow")
+}
+
+/// How bad a failure is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FailureClass {
+    /// Something happened that must never happen. Each failure of no other class has this one.
+    Unsafe,
+    /// The cluster did not serve again, or did not come to rest.
+    NeverRecovers,
+    /// The run missed a bound of time, and kept all other invariants to its end.
+    Late,
+}
+
+impl FailureClass {
+    /// The class of the failure with this description.
+    #[must_use]
+    pub fn of(description: &str) -> Self {
+        const OF_RECOVERY: [&str; 9] =
+            ["I-20", "I-21", "I-36", "I-37", "I-38", "I-48", "I-54", "I-55", "I-61"];
+        let named = description.find("I-").map_or("", |at| &description[at..]);
+        let (id, rest) = named.split_once([':', ' ']).unwrap_or_default();
+        match OF_RECOVERY.contains(&id) {
+            true if rest.starts_with(" late:") => Self::Late,
+            true => Self::NeverRecovers,
+            false => Self::Unsafe,
+        }
+    }
 }
 
 /// Result of a run without a failure.

@@ -6,18 +6,13 @@ use consensus::storage::{StorageRule, StorageRules};
 use consensus::{Consensus, ProgressRule};
 
 /// The name of each bug, and the rule that it switches off.
-const BUGS: [(&str, ProgressRule); 11] = [
-    ("leads-without-recording", ProgressRule::GiveWayForRecording),
-    ("leads-without-replication", ProgressRule::GiveWayForReplication),
-    ("leads-without-service", ProgressRule::GiveWayForService),
-    ("leads-without-memory", ProgressRule::GiveWayForSharedMemory),
-    ("leads-without-ingress", ProgressRule::GiveWayForIngress),
+const BUGS: [(&str, ProgressRule); 6] = [
+    ("never-gives-way", ProgressRule::GiveWay),
     ("leads-with-other-state", ProgressRule::GiveWayForState),
     ("stalled-member-stands", ProgressRule::StandAside),
     ("veto-without-limit", ProgressRule::LimitVeto),
-    ("gives-way-to-equals", ProgressRule::CompareWithOthers),
+    ("gives-way-to-equals", ProgressRule::StayAmongEquals),
     ("waits-for-lost-leader", ProgressRule::EndBackoff),
-    ("keeps-member-out", ProgressRule::TransferForKeptOut),
 ];
 
 const STORAGE_BUGS: [(&str, StorageRule); 4] = [

@@ -228,7 +228,7 @@ impl Context {
                 last_forced_election: None,
                 failed_copies: None,
             },
-            progress: Progress::new(term),
+            progress: Progress::new(),
             loss: recovery.loss,
             reminders: Reminders::new(now.mono),
             holes: Holes::new(&recovery.terms, recovery.recorded),

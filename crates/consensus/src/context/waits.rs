@@ -102,18 +102,10 @@ pub(crate) enum Wait {
     /// Replaces [`Wait::Stall`] for clients that do not arrive. It grows less on a busy machine,
     /// because they have waited already before they ask a follower.
     IngressStall,
-    /// A leader gives way if its log has reached no quorum for this long. A follower whose attempt
-    /// to join the log has timed out needs time for another one. Its timeout grows with each failed
-    /// election, so this wait doubles with each of the last terms that committed nothing. Otherwise
-    /// every leader would give way before a slow follower has joined.
-    Replication { futile_terms: u32 },
-    /// Is added to [`Wait::Replication`] until a leader has committed an entry of its term. To copy
+    /// Is added to the wait for a commit until a leader has committed an entry of its term. To copy
     /// and join the log, a follower makes many syncs in a row. Each may be short enough for the
     /// follower to count as able, and its disk may be as slow as this member's.
     JoinSyncs,
-    /// A leader transfers its leadership once an able member has not got its log for this long.
-    /// The fault may be that member's own, so the wait doubles with each futile transfer.
-    KeptOut { transfers: u32 },
     /// How long a member lets others stand first. They may need a heartbeat timeout to find that
     /// there is no leader, and another one for their nomination.
     StandAside,
@@ -200,13 +192,7 @@ impl Waits {
                 let quiet = timeouts.leader_heartbeat_timeout;
                 stall(quiet) + (self.pauses.heartbeat_timeout() - quiet)
             }
-            Wait::Replication { futile_terms } => {
-                doubled(times(self.pauses.heartbeat_timeout(), 3), futile_terms)
-            }
             Wait::JoinSyncs => times(self.vote_sync_time.min(Nanos::from_secs(3)), 20),
-            Wait::KeptOut { transfers } => {
-                times(self.length(Wait::ServiceStall), 2 << transfers.min(16))
-            }
             Wait::StandAside => times(self.pauses.heartbeat_timeout(), 3),
             Wait::ClientsReached => times(self.pauses.heartbeat_timeout(), 2),
             Wait::SlowCycle => {
@@ -376,12 +362,11 @@ fn outages(waits: &Waits) -> [i64; 3] {
         + ms(Wait::LeaderInCanvass)
         + 2 * ms(Wait::Ballot)
         + 2 * ms(Wait::HeartbeatInterval);
-    let stall = ms(Wait::Stall).max(ms(Wait::Replication { futile_terms: 0 }));
+    let stall = ms(Wait::Stall);
     // A lag just below the limit, and then half of the limit.
     let service = ms(Wait::ServiceStall) * 3 / 2;
     // The first redirect counts after a quarter of the limit.
-    [stall, ms(Wait::Stall).max(ms(Wait::IngressStall) * 5 / 4), service]
-        .map(|wait| wait + election)
+    [stall, stall.max(ms(Wait::IngressStall) * 5 / 4), service].map(|wait| wait + election)
 }
 
 impl Timeouts {

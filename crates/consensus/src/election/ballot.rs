@@ -298,7 +298,7 @@ impl CandidateBallot {
         let is_elected = is_elected(ctx);
         let is_awaited = |id| ctx.is_awaited(id) && !ctx.is_absent_since_start(id);
         if is_elected && ctx.members.is_unanimous_leader(term, is_awaited, quorum) {
-            return self.win(ctx);
+            return leader::win(ctx);
         }
         // After the configured election timeout the votes of a quorum are enough. The ballot itself
         // may last longer than that timeout, because its length doubles with each failed election.
@@ -309,7 +309,7 @@ impl CandidateBallot {
             && is_elected
             && ctx.members.is_quorum_leader(term, ctx.own_log(), quorum)
         {
-            return self.win(ctx);
+            return leader::win(ctx);
         }
         // A ballot also ends after the configured timeout if it cannot be won, or if another
         // candidate missed the request for votes.
@@ -341,13 +341,6 @@ impl CandidateBallot {
                 ctx.out.send(member.id, request.clone());
             }
         }
-    }
-
-    fn win(self, ctx: &mut Context) -> Election {
-        if let Some(synced_at) = self.timer.synced_at {
-            ctx.on_common_sync_time((synced_at - self.timer.began_at).min(ctx.mono() - synced_at));
-        }
-        leader::win(ctx)
     }
 }
 

@@ -5,12 +5,9 @@
 
 use wire::time::Nanos;
 
-/// A member that was as slow as all others is excused for at most this long.
-const EXCUSE_MAX: Nanos = Nanos::from_secs(60);
-/// At most this much of an excuse is left for the next lag. It shrinks by half of the time between.
-const CARRIED_EXCUSE_MAX: Nanos = Nanos::from_secs(10);
-/// At most this much of a deficit is left for the next lag.
-const CARRIED_DEFICIT_MAX: Nanos = Nanos::from_secs(4);
+/// Redirects that are further apart than this are not attempts of one client. Aeron's clients try
+/// again after 5 s.
+const REDIRECT_GAP_MAX: Nanos = Nanos::from_secs(15);
 
 /// How long something has not changed although it has work.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,6 +23,10 @@ impl Standstill {
         let is_unchanged = value.is_some() && value == self.value;
         self.duration = if is_unchanged { self.duration + span } else { Nanos(0) };
         self.value = value;
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.value.is_some()
     }
 }
 
@@ -54,52 +55,53 @@ impl Lag {
     }
 }
 
-/// How the other members fare while this one lags.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Others {
-    /// At least one of them keeps up.
-    KeepUp,
-    /// All that are heard lag too.
-    Lag,
-    Unknown,
+/// As the leader: finds out whether clients reach the followers, but not this member.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ingress {
+    /// How long no client has been heard.
+    silence: Nanos,
+    /// What `silence` was at the first, the second and the last redirect by a follower.
+    redirects: [Option<Nanos>; 3],
 }
 
-/// The time for which this member has lagged while another one kept up, whatever it waited for.
-/// It shrinks at most as fast as time passes, so lags in a row add up, as they do for a client.
-///
-/// If all members lag, it becomes negative: an excuse. After a step that took the others 20 s, this
-/// member has twice as long again.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Deficit(pub(super) Nanos);
-
-impl Deficit {
-    /// A `lag` below `usual` is not compared, because the others do not report such lags.
-    pub(super) fn observe(&mut self, lag: Nanos, usual: Nanos, others: Others, span: Nanos) {
-        self.0 = match others {
-            // Members that are all slow do not lag at the same moments: one may be a sync ahead.
-            _ if lag < usual && self.0 < Nanos(0) => {
-                Nanos(self.0.0.max(-CARRIED_EXCUSE_MAX.0) + span.0 / 2)
-            }
-            _ if lag.0 < usual.0 / 8 => lag.max(self.0 - span),
-            // Otherwise the beginning of each slow sync would make up for the end of the last one.
-            _ if lag < usual => lag.max(self.0 - Nanos(span.0 / 4)),
-            Others::KeepUp => self.0 + span,
-            Others::Lag => {
-                // Unless it was behind before, a member may need two more rounds of what took all
-                // that long: its first sync may have covered less than theirs.
-                let rounds = if self.0 < usual + usual { -2 * lag.0 } else { i64::MAX };
-                Nanos((self.0.0 - span.0).min(rounds).max(-EXCUSE_MAX.0))
-            }
-            Others::Unknown => self.0,
+impl Ingress {
+    /// Called when a follower reports another redirect. Soon after a client was heard, that may be
+    /// a late report of the same client, which has found the leader.
+    pub(super) fn on_redirect(&mut self, timeout: Nanos) {
+        let [first, second, last] = &mut self.redirects;
+        if self.silence < Nanos(timeout.0 / 4) {
+            return;
         }
-        .min(lag + CARRIED_DEFICIT_MAX);
+        // A client that asks all members at once causes several reports at the same time.
+        if self.silence >= *first.get_or_insert(self.silence) + Nanos(timeout.0 / 4) {
+            second.get_or_insert(self.silence);
+        }
+        *last = Some(self.silence);
+    }
+
+    pub(super) fn observe(&mut self, is_silent: bool, span: Nanos) {
+        self.silence = if is_silent { self.silence + span } else { Nanos(0) };
+        if !is_silent
+            || self.redirects[2].is_some_and(|last| last + REDIRECT_GAP_MAX < self.silence)
+        {
+            self.redirects = [None; 3];
+        }
+    }
+
+    /// How long clients have failed to arrive. One attempt does not count, because that client may
+    /// have ended, and the second one gets time to arrive.
+    pub(super) fn failure_duration(&self, timeout: Nanos) -> Nanos {
+        match self.redirects {
+            [Some(first), Some(second), _] if second + Nanos(timeout.0 / 2) <= self.silence => {
+                self.silence - first
+            }
+            _ => Nanos(0),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
-
     use super::*;
 
     const SPAN: Nanos = Nanos(10);
@@ -125,39 +127,30 @@ mod tests {
         assert_eq!(durations, [0, 10, 20, 20, 20, 10, 10, 0]);
     }
 
-    #[test]
-    fn an_excuse_outlasts_a_short_time_without_a_lag() {
-        let (mut deficit, usual) = (Deficit::default(), Nanos(5));
-        (0..4).for_each(|_| deficit.observe(Nanos(50), usual, Others::Lag, SPAN));
-        deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN);
-        assert_eq!(deficit.0, Nanos(-125));
-        (0..26).for_each(|_| deficit.observe(Nanos(0), usual, Others::KeepUp, SPAN));
-        assert_eq!(deficit.0, Nanos(0));
+    const TIMEOUT: Nanos = Nanos(100);
+
+    /// The duration of the failure after this many steps of 10, with redirects in the given ones.
+    fn failure_after(steps: i64, redirects: &[i64], heard: &[i64]) -> i64 {
+        let mut ingress = Ingress::default();
+        for step in 1..=steps {
+            ingress.observe(!heard.contains(&step), Nanos(10));
+            if redirects.contains(&step) {
+                ingress.on_redirect(TIMEOUT);
+            }
+        }
+        ingress.failure_duration(TIMEOUT).0
     }
 
     #[test]
-    fn a_member_is_excused_for_twice_as_long_as_all_have_lagged() {
-        let mut deficit = Deficit::default();
-        let others = [[Others::Lag; 5], [Others::KeepUp; 5], [Others::KeepUp; 5]].concat();
-        let deficits: Vec<_> = (1..)
-            .zip(others)
-            .map(|(step, others)| {
-                deficit.observe(Nanos(step * SPAN.0), Nanos(1), others, SPAN);
-                deficit.0.0
-            })
-            .collect();
-        assert_eq!([deficits[4], deficits[9], deficits[14]], [-100, -50, 0]);
+    fn ingress_fails_if_redirected_clients_never_arrive() {
+        assert_eq!(failure_after(40, &[20, 30], &[]), 200);
+        assert_eq!(failure_after(34, &[20, 30], &[]), 0, "the client may still arrive");
     }
 
     #[test]
-    fn lags_just_below_the_limit_add_up_unless_they_are_far_apart() {
-        let reaches_limit = |pause| {
-            let (mut deficit, round) = (Deficit::default(), (0..100).chain((0..pause).map(|_| 0)));
-            round.cycle().take(10_000).map(|step| Nanos(step * SPAN.0)).any(|lag| {
-                deficit.observe(lag, Nanos(600), Others::KeepUp, SPAN);
-                deficit.0 >= Nanos(1_200)
-            })
-        };
-        assert_eq!([0, 10, 50].map(reaches_limit), [true, true, false]);
+    fn one_redirect_and_late_reports_of_served_clients_are_no_failure() {
+        assert_eq!(failure_after(90, &[20, 21], &[]), 0);
+        assert_eq!(failure_after(90, &[20, 40, 60], &[19, 39, 59]), 0);
+        assert_eq!(failure_after(90, &[20, 30], &[31]), 0);
     }
 }

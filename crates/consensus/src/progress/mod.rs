@@ -1,41 +1,42 @@
 //! Leadership follows progress (docs/internals/progress.md).
 //!
-//! Heartbeats prove only that a process runs. So each member also measures whether its recording,
-//! its services and its part in the replication advance ([`stall`]), and reports that to the others
-//! ([`reports`]). A stalled leader gives way if the others could do better ([`give_way`]). In
-//! elections, members let those with a better [`Rank`] stand first ([`precedence`]).
+//! Heartbeats prove only that a process runs. So each member also measures how long its work waits
+//! ([`measures`], [`lateness`]), and reports to the others whether it keeps up ([`reports`]). A
+//! leader whose work is late gives way ([`give_way`]). In elections, members let those with a
+//! better [`Rank`] stand first ([`precedence`]). [`health`] names what waits, for operators.
 //!
 //! None of this affects safety. To step down, to become candidate later, to leave a request for
 //! votes unanswered and to win with the votes of a quorum are what members do anyway when timeouts
 //! expire or messages are lost.
 
-mod exclusion;
 mod give_way;
+mod health;
 mod lag;
+mod lateness;
+mod measures;
 mod precedence;
 mod reports;
-mod stall;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use wire::cluster::progress::{MemberCondition, ProgressReport, Rank, StallCause};
+use wire::cluster::progress::{ProgressReport, Rank, StallCause};
 use wire::position::Position;
 use wire::time::{Nanos, Now};
 
-use crate::context::waits::Wait;
+pub use health::Health;
+pub use reports::PeerProgress;
+
 use crate::election::Election;
-use crate::id::{LeadershipTermId, MemberId};
+use crate::id::MemberId;
 use crate::interface::election_state::ElectionState;
 use crate::machine::Consensus;
-use crate::machine::status::Status;
-use exclusion::Exclusion;
-use give_way::{ClientCauses, GaveWay};
+use give_way::GaveWay;
+use lag::Standstill;
+use lateness::{Brake, Lateness, Work};
+use measures::Measures;
 use precedence::Leaderless;
 use reports::Received;
-use stall::Measures;
-
-pub use reports::PeerProgress;
 
 /// What the agent sees of this member, beyond the inputs of the core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,40 +63,17 @@ pub struct Observation {
     pub is_incomplete: bool,
 }
 
-/// The facts from which health checks, metrics and events follow. The counters of
-/// [`wire::cluster::progress`] show them, and describe each of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[allow(missing_docs)]
-pub struct Health {
-    pub condition: MemberCondition,
-    pub stall: StallCause,
-    pub stall_duration: Nanos,
-    pub stall_timeout: Nanos,
-    pub commit_wait: Nanos,
-    pub service_wait: Nanos,
-    pub service_behind_others: Nanos,
-    pub sound_members: Option<usize>,
-    pub give_way_count: u64,
-    pub give_way_cause: StallCause,
-}
-
 /// A rule of docs/internals/progress.md. A test switches it off to show what fails without it.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProgressRule {
-    GiveWayForRecording,
-    GiveWayForReplication,
-    GiveWayForService,
-    GiveWayForSharedMemory,
-    GiveWayForIngress,
+    GiveWay,
     GiveWayForState,
+    StayAmongEquals,
     StandAside,
     LimitVeto,
-    CompareWithOthers,
     EndBackoff,
-    TransferForKeptOut,
 }
 
 /// This member's progress, and what the others have reported of theirs.
@@ -110,12 +88,11 @@ pub(crate) struct Progress {
     rank: Rank,
     gave_way: Option<GaveWay>,
     give_way_count: u64,
-    client_causes: ClientCauses,
-    exclusion: Exclusion,
-    /// The last term that committed an entry while it was the newest, or the last one at the start.
-    last_served_term: LeadershipTermId,
-    /// The last two terms that this member has led without giving way, the newer one last.
-    led_terms: [Option<LeadershipTermId>; 2],
+    /// By [`Work`].
+    lateness: [Lateness; Work::ALL.len()],
+    brake: Brake,
+    /// For how long the present leader has served promptly.
+    relief: Standstill,
     leaderless: Option<Leaderless>,
     /// Clients that this member has reached while it did not lead, in order to redirect them.
     pub(crate) redirect_count: i64,
@@ -129,10 +106,8 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn new(last_served_term: LeadershipTermId) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
-            last_served_term,
-            led_terms: [None; 2],
             observation: Observation::default(),
             observed_at: None,
             span: Nanos(0),
@@ -141,8 +116,9 @@ impl Progress {
             rank: Rank::Fit,
             gave_way: None,
             give_way_count: 0,
-            client_causes: ClientCauses::default(),
-            exclusion: Exclusion::default(),
+            lateness: Default::default(),
+            brake: Brake::default(),
+            relief: Standstill::default(),
             leaderless: None,
             redirect_count: 0,
             has_heard_client: false,
@@ -160,16 +136,6 @@ impl Progress {
 
     pub(crate) fn follows(&self, rule: ProgressRule) -> bool {
         !self.switched_off.contains(&rule)
-    }
-
-    fn gives_way_for(&self, cause: StallCause) -> bool {
-        self.follows(match cause {
-            StallCause::Recording => ProgressRule::GiveWayForRecording,
-            StallCause::Replication => ProgressRule::GiveWayForReplication,
-            StallCause::SharedMemory => ProgressRule::GiveWayForSharedMemory,
-            StallCause::Ingress => ProgressRule::GiveWayForIngress,
-            _ => ProgressRule::GiveWayForService,
-        })
     }
 
     /// Whether this member must not serve, because its state differs from that of a majority.
@@ -197,11 +163,11 @@ impl Consensus {
         let last = ctx.progress.observed_at.replace(now.mono).unwrap_or(now.mono);
         ctx.progress.observation = *observation;
         ctx.progress.span = (now.mono - last).min(span_max);
-        ctx.measure(&self.election, last);
+        ctx.measure(&self.election);
+        ctx.measure_lateness(&self.election);
         ctx.progress.stall = ctx.find_stall();
         ctx.remember_synced_entries(&self.election);
-        self.give_way_if_stalled();
-        self.transfer_if_member_is_kept_out();
+        self.give_way_if_late();
         self.ctx.update_rank(&self.election);
         self.ctx.prepare_report(&self.election);
     }
@@ -210,34 +176,6 @@ impl Consensus {
     #[doc(hidden)]
     pub fn switch_off(&mut self, rule: ProgressRule) {
         self.ctx.progress.switched_off.extend(crate::Rules::ARE_SWITCHABLE.then_some(rule));
-    }
-}
-
-impl Status<'_> {
-    /// What this member knows of its own progress, and of that of the cluster.
-    #[must_use]
-    pub fn health(self) -> Health {
-        let (ctx, progress) = (&self.core.ctx, &self.core.ctx.progress);
-        let (stall, stall_duration) = progress.stall;
-        let leader = ctx.leadership.leader.filter(|&leader| leader != ctx.id());
-        let report = leader.and_then(|leader| ctx.report_of(leader));
-        let sound_members = match leader {
-            Some(_) => report.and_then(|report| usize::try_from(report.sound_count).ok()),
-            None => Some(ctx.sound_count(&self.core.election)),
-        };
-        let own_commit_wait = progress.measures.commit.duration;
-        Health {
-            condition: ctx.own_condition(&self.core.election),
-            stall,
-            stall_duration,
-            stall_timeout: ctx.wait(Wait::Stall),
-            commit_wait: report.map_or(own_commit_wait, |it| Nanos(it.commit_wait_ns.max(0))),
-            service_wait: progress.measures.service_standstill.duration,
-            service_behind_others: ctx.service_behind_others(),
-            sound_members,
-            give_way_count: progress.give_way_count,
-            give_way_cause: progress.gave_way.map_or(StallCause::None, |last| last.cause),
-        }
     }
 }
 

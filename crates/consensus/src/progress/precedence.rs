@@ -1,11 +1,10 @@
 //! Which members stand first in an election, and whose vote against a candidate counts.
 
-use alloc::vec::Vec;
-
-use wire::cluster::progress::{ABLE, HAS_SERVED, ProgressReport, Rank, StallCause};
+use wire::cluster::progress::{HAS_SERVED, Rank};
 use wire::position::Position;
 use wire::time::Nanos;
 
+use super::lateness::Work;
 use super::reports::has_flag;
 use super::{ProgressRule, is_in_service};
 use crate::context::Context;
@@ -13,7 +12,6 @@ use crate::context::members::Member;
 use crate::context::waits::Wait;
 use crate::election::Election;
 use crate::id::{LeadershipTermId, MemberId};
-use crate::membership::{Membership, Seat};
 
 /// A fault of a link or a disk often shows only while a member leads. So after a member has given
 /// way, the others stand first for this long.
@@ -59,27 +57,15 @@ impl Context {
         let has_backlog = progress.measures.catch_up_time.0 > 0 && self.leadership.leader.is_none();
         let has_to_replay = (self.history.is_node_start || has_backlog)
             && self.reports().any(|it| has_flag(it, HAS_SERVED) && it.service_position > position);
-        // The others may still hear this member, and must not wait for it to win.
-        let once_heard = self.members.others().filter(|id| progress.received.contains_key(id));
-        let is_deaf = self.reports().next().is_none() && once_heard.count() >= self.config.quorum();
-        // The log has reached others, so the fault is probably in the link of this member.
-        let is_left_out = progress.stall.0 == StallCause::Reception
-            && progress.measures.last_left_out.is_some_and(|at| self.mono() < at + RECOVERY_TIME);
-        match (progress.stall.0, progress.gave_way) {
+        let is_overdue = Work::ALL.into_iter().any(|it| self.age_of(it) >= self.limit_of(it));
+        match progress.gave_way {
             // With the last rank, no member waits for this one (R3).
-            _ if self.stands_back() => Rank::StateDiffers,
-            (StallCause::StateDiffers, _) => Rank::StateDiffers,
-            (_, Some(last)) if !last.is_back => Rank::Stalled,
-            // All followers lack the log if the fault is in the link of the leader.
-            (StallCause::None | StallCause::Reception, last) => match last {
-                _ if has_to_replay || !self.keeps_up() => Rank::Behind,
-                _ if !self.is_wanted(self.id()) => Rank::Behind,
-                Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
-                _ if self.clocks.is_wrong() || progress.exclusion.transfers > 0 => Rank::Recovered,
-                _ if is_deaf || is_left_out => Rank::Recovered,
-                _ => Rank::Fit,
-            },
-            _ => Rank::Stalled,
+            _ if self.stands_back() || progress.observation.state_differs => Rank::StateDiffers,
+            last if is_overdue || last.is_some_and(|it| !it.is_back) => Rank::Stalled,
+            _ if has_to_replay || !self.keeps_up() || !self.is_wanted(self.id()) => Rank::Behind,
+            Some(last) if self.mono() < last.at + RECOVERY_TIME => Rank::Recovered,
+            _ if self.clocks.is_wrong() => Rank::Recovered,
+            _ => Rank::Fit,
         }
     }
 
@@ -111,8 +97,8 @@ impl Context {
         self.rank_of(member) < self.progress.rank && self.progress.follows(ProgressRule::StandAside)
     }
 
-    /// Whether this member does not become candidate now, because one with a better rank could win.
-    /// That ends after a while: the other member may fail for a reason that this one does not see.
+    /// Whether this member does not become candidate now, because one with a better rank is
+    /// heard. This member does not predict whether that one can win, so the wait has a limit.
     pub(crate) fn stands_aside(&self) -> bool {
         if self.progress.rank == Rank::Fit || self.is_successor() {
             return false;
@@ -123,9 +109,17 @@ impl Context {
                 (last_ballot_at + timeout).min(since + Nanos(timeout.0 * ASIDE_TIMEOUTS_MAX))
                     <= self.mono()
             });
+        let is_heard = |it: &&Member| self.report_of(it.id).is_some() || self.is_silent(it);
+        // A member with an older log gets no vote from this one, so it needs a quorum of others.
+        let has_others = self.peers().filter(is_heard).count() >= self.config.quorum()
+            || self.reports().any(|it| self.hears_able_quorum(it));
+        let goes_first = |it: &Member| {
+            self.is_outranked_by(it.id)
+                && (has_others || it.reported_log.is_none_or(|log| log >= self.own_log()))
+        };
         !is_over
             && self.config.appointed_leader.is_none()
-            && self.peers().any(|member| self.is_outranked_by(member.id) && self.could_win(member))
+            && self.peers().filter(is_heard).any(goes_first)
     }
 
     /// The highest term in which this member, or a running one that would vote for it, has no vote
@@ -137,50 +131,6 @@ impl Context {
         let introductions = self.peers().filter(is_voter).filter_map(|it| it.introduction.as_ref());
         let highest = introductions.map(|it| it.candidate).fold(own, Ord::max);
         if self.is_plausible(highest) { highest } else { own }
-    }
-
-    /// Whether a quorum may vote for another member, by the logs that have been reported so far.
-    fn could_win(&self, candidate: &Member) -> bool {
-        let is_heard = |member: &Member| {
-            member.reported_log.is_some()
-                || self.report_of(member.id).is_some()
-                || self.is_silent(member)
-        };
-        let Some(log) = candidate.reported_log else { return is_heard(candidate) };
-        // A member that hears no able one besides this member does not hear an able candidate.
-        let is_able = self.report_of(candidate.id).is_some_and(|it| has_flag(it, ABLE));
-        let is_deaf = |it: &ProgressReport| {
-            is_able
-                && it.member_id != candidate.id.0
-                && it.able_count <= i32::from(has_flag(it, ABLE))
-        };
-        // A vote has to be durable.
-        let may_vote = |member: &&Member| {
-            self.report_of(member.id)
-                .is_none_or(|it| it.stall != StallCause::Recording && !is_deaf(it))
-                && member.reported_log.map_or_else(|| is_heard(member), |it| it <= log)
-        };
-        let votes = self.peers().filter(may_vote).count() + usize::from(self.own_log() <= log);
-        let heard = self.peers().filter(|member| is_heard(member)).count();
-        let heard_by_candidate = self.report_of(candidate.id).map_or(0, |it| it.able_count);
-        let unheard = usize::try_from(heard_by_candidate).unwrap_or(0).saturating_sub(heard);
-        // The vote that a seat may give: none from a newer log, and with its present directory.
-        let vote = |&seat: &Seat| {
-            if seat.member == self.id() {
-                let incarnation = self.electorate.incarnation;
-                return (self.own_log() <= log).then_some(Seat { incarnation, ..seat });
-            }
-            let member = self.members.get(seat.member);
-            let introduction = member.and_then(|it| it.introduction.as_ref());
-            let incarnation = introduction.map_or(seat.incarnation, |it| it.incarnation);
-            (member.and_then(|it| it.reported_log) <= Some(log))
-                .then_some(Seat { incarnation, ..seat })
-        };
-        // After a change of the member list or of a disk, the old membership has to agree too.
-        let allows = |known: &&Membership| {
-            known.allows(&known.seats.iter().filter_map(vote).collect::<Vec<_>>())
-        };
-        votes + unheard >= self.config.quorum() && self.constraints().iter().all(allows)
     }
 
     /// Whether a member with the newer log `log` may defeat a quorum of votes in `term`.

@@ -10,6 +10,7 @@ use wire::cluster::progress::{
 use wire::time::{Nanos, Now};
 
 use super::is_in_service;
+use super::lateness::Work;
 use crate::context::Context;
 use crate::context::leadership::Role;
 use crate::context::members::Member;
@@ -65,11 +66,8 @@ impl Consensus {
             let timeout = ctx.wait(Wait::IngressStall);
             ctx.progress.measures.ingress.on_redirect(timeout);
         }
-        if has_flag(report, GAVE_WAY) && report.leadership_term_id == ctx.leadership.term.0 {
-            let timeout = ctx.wait(Wait::Stall);
-            let (last, sick_max) =
-                ((report.leadership_term_id, report.stall), ctx.members.len() / 2);
-            ctx.progress.client_causes.on_leader_gave_way(last, sick_max, timeout, now.mono);
+        if let Some(work) = Work::of(report.stall).filter(|_| has_flag(report, GAVE_WAY)) {
+            ctx.progress.brake.on_gave_way(report.leadership_term_id, work);
         }
         // This spares the followers the heartbeat timeout.
         let has_leader_left = has_flag(report, GAVE_WAY)
@@ -227,7 +225,7 @@ impl Context {
     /// Makes a report due, if the interval is over or if the others need to know of a change.
     pub(super) fn prepare_report(&mut self, election: &Election) {
         let (progress, term) = (&self.progress, self.leadership.term);
-        let is_able = self.is_able(election);
+        let is_able = self.is_able(election) && progress.measures.slow_disk_until <= self.mono();
         let awaits_reports = matches!(election, Election::Starting) && self.awaits_reminders();
         let flags = [
             (IN_SERVICE, is_in_service(election)),

@@ -201,8 +201,7 @@ impl Transfers {
         // A leader that is not shutting down counts towards the quorum, because it votes for its
         // successor and then becomes a follower.
         let needed = ctx.config.quorum() - usize::from(!is_closing);
-        let has_quorum = self.survey.caught_up_count(ctx) >= needed
-            || !is_closing && ctx.has_quorum_with_kept_out();
+        let has_quorum = self.survey.caught_up_count(ctx) >= needed;
         let is_ready = |&id: &MemberId| {
             has_quorum && self.survey.is_ready(ctx, id) && ctx.rank_of(id) < Rank::Stalled
         };

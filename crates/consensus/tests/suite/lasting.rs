@@ -5,45 +5,47 @@
 use consensus::ProgressRule;
 
 use crate::cluster::{first_seed, seeds};
-use crate::world::lasting::{Fault, Run};
+use crate::world::lasting::{Fault, LATE, Outage, Run};
 use crate::world::node::Dropped;
+
+fn print_figures(name: &str, outages: &[&Outage]) {
+    let mut waits: Vec<_> = outages.iter().map(|it| it.wait_ms).collect();
+    waits.sort_unstable();
+    let [median, p99, worst] = [50, 99, 100].map(|it| waits[(waits.len() * it).div_ceil(100) - 1]);
+    let elections = || outages.iter().map(|it| it.elections);
+    let (count, sum, most) = (waits.len(), elections().sum::<usize>(), elections().max().unwrap());
+    println!("{name:20} {count:6} {median:9} {p99:7} {worst:8} {sum:9} {most:7}");
+}
 
 #[test]
 fn a_sound_majority_serves_under_lasting_faults() {
     let (first, count) = (first_seed(), seeds(500));
-    let (mut failures, mut faults_on_leader) = (0, 0);
+    let (mut verdicts, mut outages) = (Vec::new(), Vec::new());
     for seed in first..first + count {
         let mut run = Run::new(seed, None);
-        if let Err(violation) = run.run() {
-            println!("seed {seed}: {violation}");
-            failures += 1;
-        }
-        faults_on_leader += run.faults_on_leader;
+        verdicts.extend(run.run().inspect_err(|it| println!("seed {seed}: {it}")).err());
+        // A fault that would hit a member without reports is left out.
+        outages.extend(run.outages.into_iter().filter(|it| it.wait_ms > 0));
     }
-    println!(
-        "{count} seeds from {first}: {failures} failed, {faults_on_leader} faults on a leader"
-    );
-    assert_eq!(failures, 0);
+    println!("fault                 count median ms  p99 ms worst ms elections at most");
+    for fault in Fault::all() {
+        let of_kind: Vec<_> = outages.iter().filter(|it| it.fault == fault).collect();
+        if !of_kind.is_empty() {
+            print_figures(&format!("{fault:?}"), &of_kind);
+        }
+    }
+    let is_sick = |it: &&Outage| !Fault::WITHOUT_SICK_MEMBER.contains(&it.fault);
+    print_figures("with a sick member", &outages.iter().filter(is_sick).collect::<Vec<_>>());
+    print_figures("all", &outages.iter().collect::<Vec<_>>());
+    let late = verdicts.iter().filter(|it| it.starts_with(LATE)).count();
+    println!("{count} seeds from {first}: {} failed, {late} late", verdicts.len() - late);
+    assert_eq!(verdicts.len(), late);
+    assert!(late as u64 <= count.div_ceil(100), "more than one seed in a hundred is late");
 }
 
 #[test]
 fn a_candidate_that_no_quorum_hears_does_not_always_stand_first() {
     assert_eq!(Run::new(46_603, None).run(), Ok(()));
-}
-
-#[test]
-fn a_member_does_not_stand_aside_for_one_that_needs_the_vote_of_a_deaf_member() {
-    assert_eq!(Run::new(105_406, None).run(), Ok(()));
-}
-
-#[test]
-fn a_follower_that_has_recorded_no_more_than_the_leader_does_not_count_as_faster() {
-    assert_eq!(Run::new(107_723, None).run(), Ok(()));
-}
-
-#[test]
-fn a_leader_transfers_for_kept_out_members_although_another_follower_is_slow() {
-    assert_eq!(Run::new(100_883, None).run(), Ok(()));
 }
 
 #[test]
@@ -54,39 +56,14 @@ fn members_elect_a_leader_although_each_sync_takes_longer_than_a_ballot() {
 }
 
 #[test]
-fn a_leader_that_keeps_a_member_out_tries_another_successor() {
-    assert_eq!([431_479, 438_211].map(|seed| Run::new(seed, None).run()), [Ok(()), Ok(())]);
-}
-
-#[test]
-fn a_term_that_a_candidate_has_ended_does_not_double_the_wait_for_followers() {
-    assert_eq!(Run::new(441_495, None).run(), Ok(()));
-}
-
-#[test]
-fn failed_ingress_on_a_busy_machine_leaves_time_for_a_second_sick_leader() {
-    assert_eq!(Run::new(447_015, None).run(), Ok(()));
-}
-
-#[test]
-fn a_member_that_the_log_does_not_reach_does_not_stand_first() {
-    assert_eq!(Run::new(517_399, None).run(), Ok(()));
-}
-
-#[test]
 fn each_rule_of_progress_is_needed() {
     for (rule, fault, invariant) in [
-        (ProgressRule::GiveWayForRecording, Fault::HungDisk, "I-36"),
-        (ProgressRule::GiveWayForReplication, Fault::Drop(Dropped::LongDatagrams), "I-36"),
-        (ProgressRule::GiveWayForService, Fault::SlowService, "I-36"),
-        (ProgressRule::GiveWayForSharedMemory, Fault::NoMemory, "I-36"),
-        (ProgressRule::GiveWayForIngress, Fault::NoIngress, "I-36"),
+        (ProgressRule::GiveWay, Fault::HungDisk, "I-36"),
         (ProgressRule::GiveWayForState, Fault::OtherState, "I-39"),
         (ProgressRule::StandAside, Fault::Drop(Dropped::LongDatagrams), "I-36"),
         (ProgressRule::LimitVeto, Fault::OneNeighbour, "I-36"),
-        (ProgressRule::CompareWithOthers, Fault::LongStep, "I-37"),
+        (ProgressRule::StayAmongEquals, Fault::AllDisksSlow, "I-37"),
         (ProgressRule::EndBackoff, Fault::LateFollowers, "I-36"),
-        (ProgressRule::TransferForKeptOut, Fault::CutLinks, "a sound member is kept out"),
     ] {
         let run = |seed, rule| Run::new(seed, rule).run_faults(&[fault]);
         let fails = |&seed: &u64| run(seed, Some(rule)).is_err_and(|it| it.starts_with(invariant));

@@ -7,8 +7,8 @@ use crate::bench::{
     Bench, ONE, TWO, append, at, canvass, commit, records, request, term, vote, votes,
 };
 use consensus::{
-    ArchiveInput, ElectionState, Input, KnownMemberships, LeadershipTermId, LogEvent, MemberId,
-    Membership, Observation, PeerMessage, RecordingId, Recovery, Timeouts, Vote,
+    ArchiveInput, ElectionState, Input, LeadershipTermId, LogEvent, MemberId, Observation,
+    PeerMessage, RecordingId, Recovery, Timeouts, Vote,
 };
 use wire::cluster::progress::{
     ABLE, GAVE_WAY, IN_SERVICE, MemberCondition, ProgressReport, Rank, StallCause,
@@ -22,6 +22,7 @@ struct Leader {
     term: LeadershipTermId,
     own: Observation,
     acknowledged: i64,
+    is_follower_service_behind: bool,
     /// The followers that run, each with its report; `None` for a member of Aeron.
     followers: Vec<(MemberId, Option<ProgressReport>)>,
 }
@@ -59,7 +60,8 @@ impl Leader {
         let mut own = Observation::default();
         own.service_position = Some(Position(bench.published));
         let followers = [ONE, TWO].map(|id| (id, Some(report(id)))).to_vec();
-        Self { acknowledged: bench.published, bench, term, own, followers }
+        let (acknowledged, is_follower_service_behind) = (bench.published, false);
+        Self { acknowledged, is_follower_service_behind, bench, term, own, followers }
     }
 
     /// Appends an entry, which this leader records or not, and its followers too.
@@ -87,9 +89,11 @@ impl Leader {
             self.bench.ms += 50;
             for (id, report) in &self.followers {
                 self.bench.receive(append(*id, self.term, self.acknowledged));
-                report.inspect(|report| {
-                    self.bench.core.on_progress_report(report, at(self.bench.ms))
-                });
+                let Some(report) = *report else { continue };
+                let log_position = self.acknowledged;
+                let service_position = log_position * i64::from(!self.is_follower_service_behind);
+                let report = ProgressReport { log_position, service_position, ..report };
+                self.bench.core.on_progress_report(&report, at(self.bench.ms));
             }
             self.bench.tick(0);
             self.bench.core.observe_progress(&self.own, at(self.bench.ms));
@@ -156,27 +160,7 @@ fn lags_in_a_row_add_up_although_the_service_catches_up_between_them() {
         assert_eq!(leader.run(pause), None);
         leader.append(true, true).run(10_000).unwrap().0
     };
-    assert_eq!([100, 5_000].map(second_lag_after), [2_650, 5_250]);
-}
-
-#[test]
-fn short_lags_of_a_service_add_up_only_while_they_fill_a_short_log() {
-    let cause = |(is_log_blocked, length)| {
-        let mut leader = Leader::new();
-        leader.own.is_log_blocked = is_log_blocked;
-        for _ in 0..20 {
-            let executed = leader.bench.published;
-            leader.bench.published += length;
-            leader = leader.append(true, true);
-            leader.own.service_position = Some(Position(executed));
-            if let Some((_, cause)) = leader.run(1_000) {
-                return Some(cause);
-            }
-        }
-        None
-    };
-    let causes = [(true, 32 << 10), (true, 8 << 20), (false, 32 << 10)].map(cause);
-    assert_eq!(causes, [Some(StallCause::SlowService), None, None]);
+    assert_eq!([100, 21_000].map(second_lag_after), [2_650, 5_250]);
 }
 
 #[test]
@@ -207,14 +191,63 @@ fn a_leader_stays_if_all_members_are_equally_slow() {
 }
 
 #[test]
-fn after_a_long_step_of_all_services_the_leader_has_twice_as_long_again() {
+fn the_limit_for_a_long_step_begins_when_another_member_has_finished_it() {
     let mut leader = Leader::new().append(true, true);
     leader.set_able(false);
     assert_eq!((leader.run(20_000), leader.stall()), (None, StallCause::Service));
     assert_eq!(leader.bench.core.status().health().service_behind_others.0, 0);
     leader.set_able(true);
-    let (elapsed, _) = leader.run(60_000).unwrap();
-    assert!((43_000..46_000).contains(&elapsed), "{elapsed}");
+    assert_eq!(leader.run(60_000), Some((5_200, StallCause::Service)));
+}
+
+#[test]
+fn a_leader_stays_if_no_follower_has_got_further_than_its_disk_or_service() {
+    let disk = Leader::new().append(false, false);
+    let mut service = Leader::new().append(true, true);
+    service.own.service_position = Some(Position(service.bench.published));
+    service = service.append(true, true);
+    service.is_follower_service_behind = true;
+    assert_eq!([disk, service].map(|mut leader| leader.run(15_000)), [None, None]);
+}
+
+#[test]
+fn a_disk_that_was_slow_is_reported_as_unable_until_it_records_promptly() {
+    let is_able_after = |mut leader: Leader, ms| {
+        assert_eq!(leader.run(ms), None);
+        let mut is_able = false;
+        leader.bench.core.drain_progress_reports(|_, it| is_able = it.flags & ABLE != 0);
+        is_able
+    };
+    let recovered = |is_prompt| {
+        let mut leader = Leader::new().append(false, false);
+        assert_eq!(leader.run(1_000), None);
+        leader.bench.record_all();
+        leader.set_able(false);
+        assert_eq!(leader.run(100), None);
+        if is_prompt { leader.append(true, false) } else { leader }
+    };
+    let cases = [(false, 3_000), (false, 4_000), (true, 200)];
+    assert_eq!(cases.map(|(it, ms)| is_able_after(recovered(it), ms)), [false, true, true]);
+}
+
+#[test]
+fn the_third_leader_in_a_row_waits_twice_as_long_unless_it_has_served_promptly() {
+    let wait_after = |prompt_ms| {
+        let mut leader = Leader::new();
+        let gave_way = |leadership_term_id| ProgressReport {
+            leadership_term_id,
+            flags: GAVE_WAY,
+            stall: StallCause::SharedMemory,
+            ..report(ONE)
+        };
+        for term in [0, 1] {
+            leader.bench.core.on_progress_report(&gave_way(term), at(leader.bench.ms));
+        }
+        assert_eq!(leader.run(prompt_ms), None);
+        leader.own.is_out_of_memory = true;
+        leader.run(10_000).map(|(ms, _)| ms)
+    };
+    assert_eq!([1_000, 6_000].map(wait_after), [Some(2_450), Some(1_250)]);
 }
 
 #[test]
@@ -260,16 +293,16 @@ fn a_leader_gives_way_if_redirected_clients_do_not_reach_it() {
 #[test]
 fn a_leader_gives_way_if_long_messages_of_clients_do_not_arrive() {
     let mut leader = Leader::new();
-    leader.own.ingress_gap = Nanos::from_millis(1_100);
+    leader.own.ingress_gap = Nanos::from_millis(500);
     assert_eq!(leader.run(1_000), None);
     leader.own.ingress_gap = Nanos::from_millis(1_200);
     assert_eq!(leader.run(1_000), Some((50, StallCause::Ingress)));
 }
 
 #[test]
-fn a_new_leader_waits_longer_for_its_followers_after_terms_without_a_commit() {
+fn each_further_leader_in_a_row_waits_longer_for_its_followers() {
     let mut bench = member(3, &Recovery::empty());
-    for (count, limit) in [(1, 1_250), (2, 2_450), (3, 4_850)] {
+    for (count, limit) in [(1, 1_250), (2, 1_250), (3, 2_450), (4, 4_850)] {
         bench.win_election();
         let waited = (50..10_000).step_by(50).find(|_| {
             bench.ms += 50;
@@ -365,32 +398,25 @@ fn a_leader_that_gave_way_tells_the_others_and_neither_stands_nor_vetoes_at_firs
 }
 
 #[test]
-fn a_stalled_member_does_not_stand_aside_if_an_older_list_of_members_needs_its_vote() {
-    let waits = |list: &[MemberId]| {
-        let settled = Some(Membership::first(list));
-        let known = Some(KnownMemberships { settled, proposed: Vec::new() });
+fn a_stalled_member_stands_aside_for_an_older_log_only_if_the_others_are_a_quorum() {
+    let waits = |heard: &[MemberId]| {
         let (terms, recorded) = (records(&[(0, 0)]), Position(192));
-        let mut bench = member(3, &Recovery { terms, recorded, known, ..Recovery::empty() });
+        let mut bench = member(3, &Recovery { terms, recorded, ..Recovery::empty() });
         let mut own = Observation::default();
         own.state_differs = true;
+        bench.ms += 1_000;
         (1..100).find(|_| {
             bench.ms += 50;
             bench.core.observe_progress(&own, at(bench.ms));
-            for id in [ONE, TWO] {
-                bench.core.on_progress_report(
-                    &ProgressReport { able_count: 2, ..report(id) },
-                    at(bench.ms),
-                );
-                bench.receive(canvass(id, 0, 96));
+            for &id in heard {
+                bench.core.on_progress_report(&report(id), at(bench.ms));
             }
+            heard.iter().for_each(|&id| drop(bench.receive(canvass(id, 0, 96))));
             bench.core.status().election_state != ElectionState::Canvass
         })
     };
-    let (needed, unneeded) = (waits(&[MemberId(0), ONE]), waits(&[MemberId(0), ONE, TWO]));
-    assert!(
-        needed.is_some_and(|steps| steps < 5) && unneeded > Some(20),
-        "{needed:?} {unneeded:?}"
-    );
+    let (needed, unneeded) = (waits(&[ONE]), waits(&[ONE, TWO]));
+    assert!(needed.is_some_and(|it| it < 5) && unneeded > Some(20), "{needed:?} {unneeded:?}");
 }
 
 #[test]

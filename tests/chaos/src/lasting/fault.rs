@@ -90,15 +90,6 @@ impl Kind {
         }
     }
 
-    /// How long the leader must have led before the fault begins. Clients can cause some stalls on
-    /// every leader in turn, so a leader stays if such a stall follows its election at once: see
-    /// docs/internals/progress.md, "When a leader gives way".
-    pub(super) const fn leader_age_min(self) -> Nanos {
-        let may_be_caused_by_clients =
-            matches!(self, Self::SmallMtu | Self::IngressPort | Self::FullMemory);
-        Nanos::from_secs(if may_be_caused_by_clients { 3 } else { 0 })
-    }
-
     const fn delays_service(self) -> bool {
         matches!(self, Self::HungService | Self::SlowService)
     }

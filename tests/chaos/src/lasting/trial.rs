@@ -16,6 +16,10 @@ use crate::network::Network;
 use crate::nodes::Setup;
 use crate::world::{RECOVERY_MAX, World};
 
+/// How long the leader must have led before a fault begins. Earlier faults would otherwise lengthen
+/// its limits: see docs/internals/progress.md, "The brake".
+const LEADER_AGE_MIN: Nanos = Nanos::from_secs(6);
+
 /// A wait below this time shows that a client is served.
 const SHORT_WAIT: Nanos = Nanos::from_millis(500);
 /// A cluster has dealt with a fault when all waits have been short for this time.
@@ -83,7 +87,7 @@ impl WatchedCluster {
         Ok(Observation { now, waits, leader, members })
     }
 
-    /// Waits until a fault of this kind may begin, and draws its target.
+    /// Waits until a fault may begin, and draws its target.
     ///
     /// # Errors
     /// The cluster keeps no leader, or an error of [`WatchedCluster::step`].
@@ -94,8 +98,7 @@ impl WatchedCluster {
         rng: &mut Rng,
     ) -> Result<Fault, String> {
         let waited = self.wait_for("a leader that stays", |Self { world, .. }| {
-            world.are_all_active()
-                && clock::now().mono >= world.leader_since + kind.leader_age_min()
+            world.are_all_active() && clock::now().mono >= world.leader_since + LEADER_AGE_MIN
         });
         waited.map_err(|cause| format!("before {kind}: {cause}{}", self.describe()))?;
         Ok(Fault::draw(kind, is_on_leader, &self.world, rng))

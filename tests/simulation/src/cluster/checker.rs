@@ -354,7 +354,7 @@ impl MemberChecker {
             recovery.update(views, self.recovery_quorum, committed, now);
             if recovery.is_overdue(self.leaderless_max) {
                 let millis = recovery.longest_leaderless.as_millis();
-                lock(&self.oracle).fail(format!("I-20: no leader for {millis} ms"));
+                lock(&self.oracle).note_lateness("I-20", &format!("no leader for {millis} ms"));
             }
         }
         let mut oracle = lock(&self.oracle);

@@ -27,28 +27,18 @@ named! {
         JoinWithoutOlderTerms: "join-without-older-terms",
         /// Leaders grant read positions without confirming that they still lead.
         ReadUnconfirmed: "read-unconfirmed",
-        /// A leader stays although its disk does not record the log.
-        LeadsWithoutRecording: "leads-without-recording",
-        /// A leader stays although its log does not reach the followers.
-        LeadsWithoutReplication: "leads-without-replication",
-        /// A leader stays although its service does not keep up.
-        LeadsWithoutService: "leads-without-service",
-        /// A leader stays although its shared memory is full.
-        LeadsWithoutMemory: "leads-without-memory",
-        /// A leader stays although clients do not reach it.
-        LeadsWithoutIngress: "leads-without-ingress",
+        /// A leader stays however late its work is.
+        NeverGivesWay: "never-gives-way",
         /// A member leads although its state differs from that of a majority.
         LeadsWithOtherState: "leads-with-other-state",
         /// A stalled member becomes candidate like any other.
         StalledMemberStands: "stalled-member-stands",
         /// One vote against defeats a quorum in every ballot.
         VetoWithoutLimit: "veto-without-limit",
-        /// A stalled leader gives way although the others are as slow.
+        /// Each stalled leader gives way, although the others are as slow.
         GivesWayToEquals: "gives-way-to-equals",
         /// A follower waits for a lost leader as long as its failed joins have made it wait.
         WaitsForLostLeader: "waits-for-lost-leader",
-        /// A leader stays although it keeps an able member out.
-        KeepsMemberOut: "keeps-member-out",
         /// A leader stays although it hears no quorum.
         LeadsWithoutQuorum: "leads-without-quorum",
         /// All commands of a driver wait for a name lookup that does not return.

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use archive::config::SyncLevel;
 use runtime::Nanos;
 use runtime::random::Rng;
 use sim::{HostId, LinkFaults, World};
@@ -15,7 +14,6 @@ use super::fixture::Fixture;
 use super::node::CoreView;
 use super::oracle::Phase;
 use super::plan::{FaultKind, Port, RECEIVER_WINDOWS, draw_index};
-use super::processes::Member;
 use super::scenario::{FaultEvent, Scenario};
 use super::simulation::SimulationRun;
 use super::{Failure, RECOVERY_TIME_MAX};
@@ -270,7 +268,6 @@ impl SimulationRun {
     }
 
     /// Otherwise the followers could have finished a snapshot, and only the leader would be slow.
-    /// The bound of the fault has no time for an election either; the test of the core has one.
     fn await_steady_leader(&mut self) -> Result<(), Failure> {
         let end = self.world.elapsed() + Nanos::from_secs(5);
         let is_busy =
@@ -282,26 +279,18 @@ impl SimulationRun {
     }
 
     fn slow_all_members(&mut self, kind: FaultKind, sync_time: Nanos) {
-        let (description, span) = if kind == FaultKind::LongStep {
+        let (description, step, sync) = if kind == FaultKind::LongStep {
             let mut oracle = lock(&self.oracle);
             oracle.service_times.long_step = Some((oracle.event_count() + 1, LONG_STEP));
-            (kind.name().to_string(), LONG_STEP)
+            (kind.name().to_string(), LONG_STEP, Nanos(0))
         } else {
             for member in 0..self.members.len() {
                 self.add_host_fault(member, HostFault::SlowSyncs(sync_time));
             }
-            self.liveness.second_snapshot_time = Nanos(10 * sync_time.0);
-            // A snapshot and a new segment each take several syncs in a row.
-            (format!("{} ({} ms)", kind.name(), sync_time.as_millis()), Nanos(20 * sync_time.0))
+            (format!("{} ({} ms)", kind.name(), sync_time.as_millis()), Nanos(0), sync_time)
         };
         self.log(&description);
-        // After a change of options, some members may not sync at all.
-        let syncs = |it: &Member| it.options.as_ref().unwrap_or(&self.plan).sync != SyncLevel::None;
-        let are_equal = kind == FaultKind::LongStep
-            || self.members.iter().all(|it| syncs(it) == syncs(&self.members[0]));
-        // A leader that syncs then gives way, and every member syncs its votes.
-        let election = Nanos(if are_equal { 0 } else { 40 * sync_time.0 });
-        self.expect_delay(description, span + election, are_equal);
+        self.expect_delay(description, step, sync);
     }
 
     /// If the sound members share the name server, they know all addresses, and have to elect a
@@ -489,6 +478,7 @@ impl Fixture {
     /// # Errors
     /// The first violated invariant.
     pub fn await_verdict(&mut self) -> Result<(), Failure> {
-        self.simulation.await_verdict()
+        self.simulation.await_verdict()?;
+        self.simulation.check_lateness()
     }
 }

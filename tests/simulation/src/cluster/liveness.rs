@@ -2,9 +2,9 @@
 //! docs/internals/invariants.md.
 //!
 //! - I-36: while a majority of the members is sound and runs, each message and each query is
-//!   answered in time.
-//! - I-37: if all members are equally slow, the leader stays.
-//! - I-38: sound members come into service, and purge their logs.
+//!   answered. If that takes longer than the bound, the run goes on, and ends as late.
+//! - I-37: if all members are slow, there are at most three elections.
+//! - I-38: sound members that are in service purge their logs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,15 +17,22 @@ use super::simulation::SimulationRun;
 use super::{Failure, node, records};
 use crate::lock;
 
-/// Longest time that a message may wait for its answer.
-const WAIT_MAX: Nanos = Nanos::from_secs(5);
-/// The same if a service is sick, a disk or core is slow, or a sick leader takes a snapshot.
-/// Members are more patient with a service: see docs/internals/progress.md.
-const PATIENT_WAIT_MAX: Nanos = Nanos::from_secs(10);
-/// Longest time for which each sick member may keep a sound one out of service.
-const EXCLUSION_MAX: Nanos = Nanos::from_secs(25);
-/// How much longer than its bound a run observes a wait.
+/// The bound of I-36 is twice the limit of the work that waits, and 3 s.
+const WAIT_MAX: Nanos = Nanos::from_millis(2 * 1_200 + 3_000);
+/// The same with the limit for services. It also holds for a slow disk or core, and if a sick
+/// leader takes a snapshot: see docs/internals/progress.md.
+const SERVICE_WAIT_MAX: Nanos = Nanos::from_millis(2 * 5_200 + 3_000);
+/// If all syncs are slow, the bound grows by this many: for two snapshots and a new segment.
+const REQUEST_SYNCS: i64 = 30;
+/// Each election then adds this many.
+const ELECTION_SYNCS: i64 = 40;
+/// A request that has waited this much longer than its bound counts as never answered.
+const LATENESS_MAX: Nanos = Nanos::from_secs(60);
+const NEEDLESS_ELECTIONS_MAX: usize = 3;
+/// A run follows the requests that are submitted within the bound and this time.
 const OBSERVATION_MARGIN: Nanos = Nanos::from_secs(2);
+/// Of a longer bound, it follows only the requests of this time.
+const OBSERVATION_MAX: Nanos = Nanos::from_secs(30);
 /// Longest time from the snapshots that allow a purge until the purge. A leader waits 10 s for the
 /// status of a stuck member, and 10 s for a replay that does not advance.
 const PURGE_DELAY_MAX: Nanos = Nanos::from_secs(25);
@@ -49,18 +56,10 @@ pub(super) struct Liveness {
     in_service_since: Option<Nanos>,
     /// When a sick leader was last seen in a snapshot.
     sick_snapshot_at: Option<Nanos>,
-    /// When any leader was last seen in a snapshot, and in the one before.
-    snapshots_at: [Option<Nanos>; 2],
-    is_in_snapshot: bool,
-    /// How much longer a request may wait that meets a second snapshot by all members. The messages
-    /// that have waited for the first may be enough log for another.
-    pub(super) second_snapshot_time: Nanos,
-    /// Whether a request needs that time now.
-    is_overdue: bool,
-    /// Since when all sound members run, and a sick leader keeps one of them out of service.
-    exclusion_since: Option<Nanos>,
-    /// The leader and its term, if all members are equally slow.
-    steady_leader: Option<(usize, i64)>,
+    /// When the oldest request without an answer was submitted.
+    oldest_request: Nanos,
+    /// If all members are slow: the number of terms before, and what an election adds to the bound.
+    all_slow: Option<(usize, Nanos)>,
     /// Times at which all sound members had the snapshots for a purge, and up to which position.
     due_purges: VecDeque<(Nanos, i64)>,
     /// By sick member: the end of its log, and when that last changed.
@@ -73,11 +72,11 @@ impl Liveness {
     pub(super) fn on_sick_member(&mut self, kind: FaultKind, description: String) {
         use FaultKind::{HungService, SlowIo, SlowService, SlowSync, Starved};
         let wait_max = match kind {
-            HungService | SlowService | SlowSync | SlowIo | Starved => PATIENT_WAIT_MAX,
+            HungService | SlowService | SlowSync | SlowIo | Starved => SERVICE_WAIT_MAX,
             _ => WAIT_MAX,
         };
         (self.wait_max, self.majority_since) = (self.wait_max.max(wait_max), None);
-        (self.in_service_since, self.steady_leader) = (None, None);
+        (self.in_service_since, self.all_slow) = (None, None);
         self.due_purges.clear();
         self.faults.push(description);
     }
@@ -85,7 +84,7 @@ impl Liveness {
     /// How long a request that was submitted at this time may wait.
     fn bound(&self, submitted: Nanos) -> Nanos {
         let meets_snapshot = self.sick_snapshot_at >= Some(submitted);
-        if meets_snapshot { self.wait_max.max(PATIENT_WAIT_MAX) } else { self.wait_max }
+        if meets_snapshot { self.wait_max.max(SERVICE_WAIT_MAX) } else { self.wait_max }
     }
 
     pub(super) fn end(&mut self) {
@@ -94,12 +93,10 @@ impl Liveness {
 }
 
 impl SimulationRun {
-    /// Called when all members have become slow, which delays answers by up to `delay`.
-    pub(super) fn expect_delay(&mut self, description: String, delay: Nanos, are_equal: bool) {
-        let views = self.checker.views();
-        self.liveness.steady_leader =
-            self.checker.leader().filter(|_| are_equal).map(|it| (it, views[it].term));
-        self.liveness.wait_max = delay + WAIT_MAX;
+    /// Called when one event takes `step` on all members, or each sync takes `sync`.
+    pub(super) fn expect_delay(&mut self, description: String, step: Nanos, sync: Nanos) {
+        self.liveness.all_slow = Some((self.checker.terms(), Nanos(ELECTION_SYNCS * sync.0)));
+        self.liveness.wait_max = WAIT_MAX + step + Nanos(REQUEST_SYNCS * sync.0);
         self.liveness.faults.push(description);
     }
 
@@ -110,18 +107,26 @@ impl SimulationRun {
         let began = self.world.elapsed();
         let is_decided = |it: &Self| {
             let since = it.liveness.majority_since.map(|since| since.max(began));
-            let span = purge_time.max(it.liveness.bound(Nanos(0)) + OBSERVATION_MARGIN);
-            let is_over =
-                |at| it.world.elapsed() > at + span && it.liveness.exclusion_since.is_none();
-            it.liveness.faults.is_empty() || since.is_some_and(is_over) && !it.liveness.is_overdue
+            let bound = it.liveness.bound(Nanos(0)).min(OBSERVATION_MAX);
+            let span = purge_time.max(bound + OBSERVATION_MARGIN);
+            let is_over = |at| it.liveness.oldest_request > at + span;
+            it.liveness.faults.is_empty() || since.is_some_and(is_over)
         };
-        let end = began + VERDICT_TIME_MAX.max(self.liveness.wait_max + WAIT_MAX + WAIT_MAX);
-        let end = end + self.liveness.second_snapshot_time;
-        self.operate_until(|it| is_decided(it) || it.world.elapsed() > end)?;
+        // While a sound majority runs, `check_answers` limits the wait.
+        let has_failed = |it: &Self| {
+            it.liveness.majority_since.is_none() && it.world.elapsed() > began + VERDICT_TIME_MAX
+        };
+        self.operate_until(|it| is_decided(it) || has_failed(it))?;
         if is_decided(self) {
             return Ok(());
         }
         Err(self.failure(self.describe_stall("I-36: the sound members do not keep running")))
+    }
+
+    /// Fails if a bound of time was missed. A hostile run has no such bounds.
+    pub(super) fn check_lateness(&self) -> Result<(), Failure> {
+        let lateness = lock(&self.oracle).lateness.clone().filter(|_| !self.plan.is_hostile);
+        lateness.map_or(Ok(()), |text| Err(self.failure(text)))
     }
 
     /// Checks I-36 to I-39. Does nothing without lasting faults.
@@ -134,8 +139,7 @@ impl SimulationRun {
         self.liveness.in_service_since = has_majority.then_some(since);
         let violation = self
             .check_answers()
-            .or_else(|| self.check_leader())
-            .or_else(|| self.check_exclusion())
+            .or_else(|| self.check_elections())
             .or_else(|| self.check_differing_states(self.liveness.in_service_since))
             .or_else(|| self.check_due_purges());
         if let Some(violation) = violation {
@@ -172,12 +176,11 @@ impl SimulationRun {
         let is_in_snapshot =
             self.checker.leader().is_some_and(|it| self.checker.views()[it].is_in_snapshot);
         let is_in_sick_snapshot = is_in_snapshot && self.is_leader_sick();
+        let election_time = self.liveness.all_slow.map_or(0, |(terms, time)| {
+            let is_under_way = self.checker.leader().is_none();
+            time.0 * (self.checker.terms() - terms).max(usize::from(is_under_way)) as i64
+        });
         let liveness = &mut self.liveness;
-        let was_in_snapshot = std::mem::replace(&mut liveness.is_in_snapshot, is_in_snapshot);
-        if is_in_snapshot {
-            liveness.snapshots_at =
-                [Some(now), liveness.snapshots_at[usize::from(was_in_snapshot)]];
-        }
         liveness.sick_snapshot_at =
             liveness.sick_snapshot_at.max(is_in_sick_snapshot.then_some(now));
         liveness.majority_since = has_majority.then(|| liveness.majority_since.unwrap_or(now));
@@ -185,47 +188,32 @@ impl SimulationRun {
         let message = (oracle.clients.oldest_unanswered().unwrap_or(now), "message");
         let (submitted, request) =
             message.min((oracle.queries.oldest_open.unwrap_or(now), "query"));
+        drop(oracle);
+        liveness.oldest_request = submitted;
         let wait = now - submitted.max(liveness.majority_since?);
         if !self.lasting.sick.is_empty() {
             liveness.longest_wait = liveness.longest_wait.max(Some(wait));
         }
-        liveness.is_overdue = wait > liveness.bound(submitted);
-        let meets_two = liveness.snapshots_at[1] >= Some(submitted);
-        let extra = if meets_two { liveness.second_snapshot_time } else { Nanos(0) };
-        (wait > liveness.bound(submitted) + extra).then(|| {
-            format!(
-                "I-36: no answer to a {request} for {} ms from a sound majority",
-                wait.as_millis()
-            )
-        })
+        let lateness = wait - liveness.bound(submitted) - Nanos(election_time);
+        let text = || format!("no answer to a {request} for {} ms", wait.as_millis());
+        if lateness > Nanos(0) && lock(&self.oracle).lateness.is_none() {
+            let violation = self.describe_stall(&text());
+            lock(&self.oracle).note_lateness("I-36", &violation);
+        }
+        (lateness > LATENESS_MAX).then(|| format!("I-36: {} from a sound majority", text()))
     }
 
-    fn check_leader(&self) -> Option<String> {
-        let (leader, term) = self.liveness.steady_leader?;
-        let view = self.checker.views()[leader];
-        (!view.is_leading || view.term != term).then(|| {
-            format!("I-37: member {leader} no longer leads term {term}, but all are equally slow")
-        })
-    }
-
-    fn check_exclusion(&mut self) -> Option<String> {
-        let (now, sound) = (self.world.elapsed(), self.sound_members());
-        let is_one_out = self.is_leader_sick()
-            && sound.iter().all(|&it| self.members[it].id.is_some())
-            && self.sound_members_in_service() < sound.len();
-        let since = &mut self.liveness.exclusion_since;
-        *since = is_one_out.then(|| since.unwrap_or(now));
-        let time = now - (*since)?;
-        (time.0 > EXCLUSION_MAX.0 * self.lasting.sick.len() as i64).then(|| {
-            format!("I-38: a sick leader has kept a sound member out for {} ms", time.as_millis())
-        })
+    fn check_elections(&self) -> Option<String> {
+        let count = self.checker.terms() - self.liveness.all_slow?.0;
+        (count > NEEDLESS_ELECTIONS_MAX)
+            .then(|| format!("I-37: {count} elections, although all members are slow"))
     }
 
     fn check_due_purges(&mut self) -> Option<String> {
         let (now, sound) = (self.world.elapsed(), self.sound_members());
         let oldest_kept = usize::try_from(self.plan.snapshots.keep).ok()?.checked_sub(1)?;
         let is_one_down = sound.iter().any(|&it| self.members[it].id.is_none());
-        let is_one_cut_off = self.liveness.exclusion_since.is_some();
+        let is_one_cut_off = self.is_leader_sick() && self.sound_members_in_service() < sound.len();
         if !self.lasting.awaits_purges || is_one_down || is_one_cut_off {
             self.liveness.due_purges.clear();
             return None;
@@ -292,6 +280,6 @@ mod tests {
         assert!(link + search <= WAIT_MAX, "{link:?}");
         // Members learn of failed ingress only when a client asks them.
         assert!(INGRESS_PATIENCE_MAX + ingress + search <= WAIT_MAX, "{ingress:?}");
-        assert!(service + search <= PATIENT_WAIT_MAX, "{service:?}");
+        assert!(service + search <= SERVICE_WAIT_MAX, "{service:?}");
     }
 }

@@ -164,6 +164,8 @@ pub(super) struct Oracle {
     pub(super) fresh_answers: u64,
     pub(super) totals: Totals,
     pub(super) violations: Vec<String>,
+    /// The first bound of time that was missed. The run goes on, to show that the cluster recovers.
+    pub(super) lateness: Option<String>,
     /// The last events of the run as text, a line each: starts, faults, elections.
     pub(super) history: VecDeque<String>,
     /// The present virtual time.
@@ -213,6 +215,7 @@ impl Oracle {
             fresh_answers: 0,
             totals: Totals::default(),
             violations: Vec::new(),
+            lateness: None,
             history: VecDeque::new(),
             now: Nanos(0),
             service_faults: ServiceFaults::default(),
@@ -226,6 +229,13 @@ impl Oracle {
     /// Records a violation. The run then fails, unless it is hostile.
     pub(super) fn fail(&mut self, violation: String) {
         self.violations.push(violation);
+    }
+
+    /// Records that the bound of the invariant `id` was missed.
+    pub(super) fn note_lateness(&mut self, id: &str, text: &str) {
+        if self.lateness.is_none() && self.only_invariant.as_ref().is_none_or(|only| only == id) {
+            self.lateness = Some(format!("{id}: late: at {} ms: {text}", self.now.as_millis()));
+        }
     }
 
     pub(super) fn first_violation(&mut self) -> Option<&String> {

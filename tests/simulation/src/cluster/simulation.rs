@@ -362,7 +362,7 @@ impl SimulationRun {
         }
         (0..self.members.len()).for_each(|member| self.checker.on_ended(member));
         self.check()?;
-        let invalid = self.close()?;
+        let invalid = self.close().and_then(|count| self.check_lateness().map(|()| count))?;
         let oracle = lock(&self.oracle);
         let network = self.world.network_totals();
         let mut totals = oracle.totals;

@@ -168,8 +168,8 @@ fn a_read_without_confirmation_is_found() {
 #[ignore = "slow: `.ci/slow scenarios` runs it"]
 fn a_missing_rule_of_progress_is_found() {
     let cases = [
-        (InjectedBug::LeadsWithoutRecording, FaultKind::HungSync, "I-36"),
-        (InjectedBug::LeadsWithoutService, FaultKind::HungService, "I-36"),
+        (InjectedBug::NeverGivesWay, FaultKind::HungSync, "I-36"),
+        (InjectedBug::NeverGivesWay, FaultKind::HungService, "I-36"),
         (InjectedBug::LeadsWithOtherState, FaultKind::OtherState, "I-39"),
         (InjectedBug::VetoWithoutLimit, FaultKind::OneNeighbour, "I-36"),
         (InjectedBug::WaitsForLostLeader, FaultKind::LateFollowers, "I-36"),

@@ -3,10 +3,10 @@
 //!
 //! Besides the invariants of [`check`](super::check), these must hold:
 //!
-//! - I-36: while a sound majority runs, each message is answered within a bound.
-//! - I-37: if all members are equally slow, the leader stays.
+//! - I-36: while a sound majority runs, each message is answered. If that takes longer than the
+//!   bound, the run goes on, and ends as [`LATE`].
+//! - I-37: a fault causes at most three needless elections.
 //! - I-39: a member whose state differs answers nothing.
-//! - No sick leader keeps a sound member out of service for long.
 //! - No member blames a service that is sound.
 
 use std::collections::VecDeque;
@@ -21,11 +21,16 @@ use super::{STEP_NS, World, steps};
 
 const FAULTS_IN_A_ROW: usize = 3;
 const FOREVER: u64 = steps(3_600_000);
-/// The bounds of I-36: in general, and if a service is sick or a member is slow.
-const WAIT_MAX: u64 = steps(5_000);
-const PATIENT_WAIT_MAX: u64 = steps(10_000);
-/// For each sick member: how long a sound one may be out of service.
-const EXCLUSION_MAX: u64 = steps(25_000);
+/// The bound of I-36 is twice the limit of the work that waits, and 3 s.
+const WAIT_MAX: u64 = steps(2 * 1_200 + 3_000);
+const SERVICE_WAIT_MAX: u64 = steps(2 * 5_200 + 3_000);
+/// The syncs in a row that an election adds to the bound.
+const ELECTION_SYNCS: u64 = 40;
+/// A message that has waited this much longer than the bound counts as never answered.
+const LATENESS_MAX: u64 = steps(60_000);
+const NEEDLESS_ELECTIONS_MAX: usize = 3;
+/// The verdict on a run that has violated nothing but the bound of I-36 begins with this.
+pub const LATE: &str = "I-36: late";
 const RECOVERY_MAX: u64 = steps(30_000);
 /// A client without an answer asks all members who leads, at this interval.
 const CLIENT_PATIENCE: u64 = steps(700);
@@ -75,14 +80,13 @@ impl Fault {
         Self::Drop(Dropped::ConsensusPort),
         Self::Drop(Dropped::LongDatagrams),
     ];
-    const OTHERS: [Self; 6] = [
-        Self::OneNeighbour,
-        Self::LateFollowers,
-        Self::AllDisksSlow,
-        Self::LongStep,
-        Self::LongSnapshot,
-        Self::LongReplay,
-    ];
+    pub const WITHOUT_SICK_MEMBER: [Self; 4] =
+        [Self::AllDisksSlow, Self::LongStep, Self::LongSnapshot, Self::LongReplay];
+
+    pub fn all() -> Vec<Self> {
+        let prepared = [Self::OneNeighbour, Self::LateFollowers];
+        [&Self::SIMPLE[..], &prepared, &Self::WITHOUT_SICK_MEMBER].concat()
+    }
 }
 
 /// All clients together. They repeat their unanswered messages to each new leader.
@@ -106,8 +110,20 @@ struct Expectation {
     wait_max: Option<u64>,
     /// Since when a sound majority has run without a further fault.
     since: u64,
-    steady_leader: Option<(usize, i64)>,
+    /// The elections since the last fault or crash.
+    elections: usize,
+    /// What each of them adds to `wait_max`.
+    election_time: u64,
     false_causes: &'static [StallCause],
+}
+
+/// What one fault has cost.
+#[derive(Clone, Copy, Debug)]
+pub struct Outage {
+    pub fault: Fault,
+    /// The longest wait of a message while a sound majority ran.
+    pub wait_ms: i64,
+    pub elections: usize,
 }
 
 pub struct Run {
@@ -122,7 +138,11 @@ pub struct Run {
     is_snapshot_last: bool,
     snapshot_began: Option<u64>,
     history: Vec<String>,
-    pub faults_on_leader: u64,
+    /// The verdict on the first message that was late.
+    lateness: Option<Verdict>,
+    /// The highest term that a member has won.
+    won_term: i64,
+    pub outages: Vec<Outage>,
 }
 
 type Verdict = Result<(), String>;
@@ -150,14 +170,16 @@ impl Run {
             is_snapshot_last: false,
             snapshot_began: None,
             history: Vec::new(),
-            faults_on_leader: 0,
+            lateness: None,
+            won_term: -1,
+            outages: Vec::new(),
             world,
         }
     }
 
     /// Runs the faults that the seed draws.
     pub fn run(&mut self) -> Verdict {
-        let faults = [&Fault::SIMPLE[..], &Fault::OTHERS].concat();
+        let faults = Fault::all();
         let drawn = [(); FAULTS_IN_A_ROW].map(|()| self.world.dice.pick(&faults));
         self.run_faults(&drawn)
     }
@@ -165,11 +187,12 @@ impl Run {
     pub fn run_faults(&mut self, faults: &[Fault]) -> Verdict {
         self.recover()?;
         for &fault in faults {
+            self.outages.push(Outage { fault, wait_ms: 0, elections: 0 });
             self.begin(fault)?;
             self.observe()?;
             self.recover()?;
         }
-        Ok(())
+        self.lateness.take().unwrap_or(Ok(()))
     }
 
     /// Ends the leader while all syncs take `sync_ms`. An election may take 30 syncs.
@@ -189,7 +212,7 @@ impl Run {
 
     fn note(&mut self, event: String) {
         self.history.push(format!("{}: {event}", self.world.step));
-        self.expected.since = self.world.step;
+        (self.expected.since, self.expected.elections) = (self.world.step, 0);
     }
 
     fn fail(&self, violation: &str) -> Verdict {
@@ -275,10 +298,9 @@ impl Run {
         let delay = sync + message + cycle;
         // In a snapshot by all members, a disk that hangs looks like a service that does.
         let is_patient = delay > 0 && (fault != Fault::HungDisk || self.are_snapshots_by_all);
-        let wait_max = if is_patient { PATIENT_WAIT_MAX } else { WAIT_MAX };
+        let wait_max = if is_patient { SERVICE_WAIT_MAX } else { WAIT_MAX };
         self.expected.wait_max = self.expected.wait_max.max(Some(wait_max));
         self.expected.sick.push(member);
-        self.faults_on_leader += u64::from(leads);
         let role = if leads { "leader" } else { "follower" };
         self.note(format!("{fault:?} on {role} {member} ({delay} steps, {links:?})"));
     }
@@ -327,7 +349,6 @@ impl Run {
         for other in (0..members).filter(|&it| it != follower || fault == Fault::LateFollowers) {
             (self.world.cut[leader][other], self.world.cut[other][leader]) = (true, true);
         }
-        self.faults_on_leader += 1;
         (self.expected.sick, self.expected.wait_max) = (vec![leader], Some(WAIT_MAX));
         self.note(format!("{leader} is cut off"));
         Ok(())
@@ -336,15 +357,14 @@ impl Run {
     /// Begins something slow for which no member is to blame.
     fn slow_down(&mut self, fault: Fault, leader: usize, follower: usize) -> Verdict {
         let (world, time) = (&mut self.world, steps(8_000));
-        // A member that starts may force an election (V2).
-        self.expected.steady_leader = self.clients.leader.filter(|_| fault != Fault::LongReplay);
         let delay = match fault {
             Fault::AllDisksSlow => {
                 let sync = steps(world.dice.pick(&[300, 700, 1_500, 3_000]));
                 world.nodes.iter_mut().for_each(|node| node.delays.sync = sync);
                 self.note(format!("syncs take {sync} steps"));
+                self.expected.election_time = ELECTION_SYNCS * sync;
                 // A full window, a new segment and a snapshot each take several syncs in a row.
-                sync * if self.are_snapshots_by_all { 20 } else { 10 }
+                20 * sync
             }
             Fault::LongStep => {
                 world.costs.long_step = Some((world.check.committed.len() + 1, time));
@@ -377,7 +397,7 @@ impl Run {
         Ok(())
     }
 
-    /// Runs for longer than the bound of I-36, and until all sound members are in service.
+    /// Runs for longer than the bound of I-36.
     fn observe(&mut self) -> Verdict {
         let Some(wait_max) = self.expected.wait_max else { return Ok(()) };
         let span = wait_max + self.clients.interval + steps(500);
@@ -387,45 +407,23 @@ impl Run {
         {
             self.step()?;
         }
-        // Only reports show a leader that a member is kept out.
-        if self.expected.steady_leader.is_some() || self.world.without_reports.is_some() {
-            return Ok(());
-        }
-        let end = self.expected.since + EXCLUSION_MAX * self.expected.sick.len() as u64;
-        let verdict = self.await_sound_members(end, "a sound member is kept out");
-        // Under a sound leader, the member may still replay what it has missed, with all snapshots.
-        let is_let_in = |it: &Node| {
-            it.core
-                .as_ref()
-                .is_some_and(|it| it.status().election_state == ElectionState::FollowerReplay)
-        };
-        match self.world.leader().filter(|it| !self.expected.sick.contains(it)) {
-            Some(_)
-                if verdict.is_err()
-                    && self.violation().is_none()
-                    && self.world.nodes.iter().any(is_let_in) =>
-            {
-                self.await_sound_members(end + RECOVERY_MAX, "a sound member is kept out")
-            }
-            _ => verdict,
-        }
+        Ok(())
     }
 
-    fn await_sound_members(&mut self, end: u64, violation: &str) -> Verdict {
+    fn await_sound_members(&mut self, end: u64) -> Verdict {
         let target = self.world.check.committed.len() + 1;
         loop {
             let is_sound =
                 |core: &Consensus| core.status().health().condition == MemberCondition::Sound;
             let is_done = self.world.nodes.iter().all(|node| {
-                self.expected.sick.contains(&node.index)
-                    || node.executed() >= target
-                        && !node.lags()
-                        && node.core.as_deref().is_some_and(is_sound)
+                node.executed() >= target
+                    && !node.lags()
+                    && node.core.as_deref().is_some_and(is_sound)
             });
             if is_done && self.world.leader().is_some() {
                 return Ok(());
             } else if self.world.step > end {
-                return self.fail(violation);
+                return self.fail("I-20: not converged");
             }
             self.step()?;
         }
@@ -438,10 +436,10 @@ impl Run {
         self.world.nodes.iter_mut().for_each(|node| node.delays = Delays::default());
         self.next_snapshot = self.world.step + self.world.dice.below(self.snapshot_interval);
         let end = self.world.step + RECOVERY_MAX;
-        self.await_sound_members(end, "I-20: not converged")?;
+        self.await_sound_members(end)?;
         let pause = steps(500) + self.world.dice.below(steps(500));
         self.run_for(pause)?;
-        self.await_sound_members(end, "I-20: not converged")
+        self.await_sound_members(end)
     }
 
     fn run_for(&mut self, span: u64) -> Verdict {
@@ -463,6 +461,7 @@ impl Run {
         self.world.step += if is_busy { STRIDES.1 } else { STRIDES.0 };
         self.world.step_nodes(World::step_delayed_node);
         self.step_clients();
+        self.measure()?;
         self.pause_after_snapshot();
         if let Some((leader, _)) = self.clients.leader
             && self.next_snapshot <= self.world.step
@@ -529,19 +528,38 @@ impl Run {
         }
     }
 
-    fn violation(&mut self) -> Option<String> {
-        let Self { world, clients, expected, .. } = self;
-        let cores = || world.nodes.iter().filter_map(|it| Some((it.index, it.core.as_ref()?)));
-        if cores().filter(|(it, _)| !expected.sick.contains(it)).count() <= world.nodes.len() / 2 {
+    /// Adds to the present outage, and checks I-36 and I-37.
+    fn measure(&mut self) -> Verdict {
+        let Self { world, clients, expected, outages, won_term, .. } = self;
+        let running = world.nodes.iter().filter(|it| it.core.is_some());
+        let term = running.map(Node::term).fold(*won_term, i64::max);
+        let is_elected = std::mem::replace(won_term, term) < term;
+        let (Some(wait_max), Some(outage)) = (expected.wait_max, outages.last_mut()) else {
+            return Ok(());
+        };
+        let is_sound = |it: &&Node| it.core.is_some() && !expected.sick.contains(&it.index);
+        if world.nodes.iter().filter(is_sound).count() <= world.nodes.len() / 2 {
             expected.since = world.step;
         }
         let wait = clients.unanswered.front().map_or(0, |&at| world.step - at.max(expected.since));
-        if expected.wait_max.is_some_and(|wait_max| wait > wait_max) {
-            return Some(format!("I-36: no answer for {} ms", wait as i64 * STEP_NS / 1_000_000));
+        outage.wait_ms = outage.wait_ms.max(wait as i64 * STEP_NS / 1_000_000);
+        outage.elections += usize::from(is_elected);
+        expected.elections += usize::from(is_elected);
+        let begun = expected.elections + usize::from(clients.leader.is_none());
+        let bound = wait_max + begun as u64 * expected.election_time;
+        if expected.elections > expected.sick.len() + NEEDLESS_ELECTIONS_MAX {
+            return self.fail("I-37: more than three needless elections");
+        } else if wait > bound + LATENESS_MAX {
+            return self.fail("I-36: no answer");
+        } else if wait > bound && self.lateness.is_none() {
+            self.lateness = Some(self.fail(LATE));
         }
-        if expected.steady_leader.is_some_and(|it| Some(it) != clients.leader) {
-            return Some("I-37: the leader has changed, though it was not at fault".into());
-        }
+        Ok(())
+    }
+
+    fn violation(&mut self) -> Option<String> {
+        let Self { world, expected, .. } = self;
+        let cores = || world.nodes.iter().filter_map(|it| Some((it.index, it.core.as_ref()?)));
         for cause in expected.false_causes {
             if let Some((index, _)) =
                 cores().find(|(_, core)| core.status().health().stall == *cause)

@@ -110,7 +110,7 @@ struct Seeds {
     /// Print a hash of all events of each seed, to compare two runs.
     #[arg(long)]
     trace: bool,
-    /// Start no further seed after a failure.
+    /// Start no further seed after a failure. A late seed then counts as one.
     #[arg(long)]
     until_failure: bool,
 }
@@ -123,6 +123,7 @@ impl Seeds {
             first: self.seed.unwrap_or(1),
             count: self.count,
             stops_at_failure: self.until_failure,
+            fails_if_late: self.until_failure,
             only_invariant: None,
             options: format!("{test}{options}"),
         }
@@ -245,7 +246,9 @@ impl ClusterTest {
             file.unwrap_or_default() + &inject + &only + &with + only_lasting + purges + feeds;
         let options = options + if self.resizes { " --resizes" } else { "" };
         let options = options + &self.short.map(|it| format!(" --short {it}")).unwrap_or_default();
-        Sweep { only_invariant: self.only.clone(), ..self.seeds.sweep("cluster", &options) }
+        let sweep = self.seeds.sweep("cluster", &options);
+        let fails_if_late = sweep.fails_if_late || self.inject.is_some();
+        Sweep { only_invariant: self.only.clone(), fails_if_late, ..sweep }
     }
 }
 

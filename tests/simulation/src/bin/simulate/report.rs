@@ -30,6 +30,7 @@ pub(crate) fn print(results: Results, with_traces: bool, expectation: Expectatio
         println!("{count:>12}  {name}");
     }
     let (count, failed) = (results.count(), results.failed_seeds.len());
+    let classes = results.describe_classes();
     for (name, mut measured_times) in results.measured_times {
         measured_times.sort_unstable();
         let (median, (worst, seed)) =
@@ -38,7 +39,7 @@ pub(crate) fn print(results: Results, with_traces: bool, expectation: Expectatio
     }
     let per_minute = count as f64 * 60.0 / results.elapsed.as_secs_f64();
     let mut summary =
-        vec![format!("{count} seeds, {failed} failed, {per_minute:.0} seeds a minute")];
+        vec![format!("{count} seeds, {failed} failed, {classes}, {per_minute:.0} seeds a minute")];
     let has_passed = match expectation {
         Expectation::Failure => {
             let verdict = if failed == 0 { "missed" } else { "found" };

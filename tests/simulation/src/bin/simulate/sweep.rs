@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use coracle_simulation::cluster::names_invariant;
+use coracle_simulation::cluster::{FailureClass, names_invariant};
 
 /// A range of seeds.
 pub(crate) struct Sweep {
@@ -14,6 +14,8 @@ pub(crate) struct Sweep {
     pub(crate) count: u64,
     /// Whether to skip the remaining seeds after a failure.
     pub(crate) stops_at_failure: bool,
+    /// Whether a late seed fails, as it must in the search for a bug. Otherwise it is only counted.
+    pub(crate) fails_if_late: bool,
     /// A seed that ends with another failure than of this invariant neither passes nor fails.
     pub(crate) only_invariant: Option<String>,
     /// Name and options of the test, as in the command line that repeats it.
@@ -54,13 +56,24 @@ pub(crate) struct Results {
     /// By name: the length of each measured time in milliseconds, and its seed.
     pub(crate) measured_times: BTreeMap<&'static str, Vec<(i64, u64)>>,
     pub(crate) failed_seeds: Vec<u64>,
+    /// The class of each seed that did not pass, whether it has failed or not.
+    pub(crate) classes: Vec<FailureClass>,
     pub(crate) elapsed: Duration,
 }
 
 impl Results {
     /// Number of seeds that were run.
     pub(crate) fn count(&self) -> u64 {
-        (self.traces.len() + self.failed_seeds.len()) as u64
+        (self.traces.len() + self.classes.len()) as u64
+    }
+
+    /// How many seeds each class has.
+    pub(crate) fn describe_classes(&self) -> String {
+        use FailureClass::{Late, NeverRecovers, Unsafe};
+        let [unsafe_count, stuck, late] = [Unsafe, NeverRecovers, Late]
+            .map(|class| self.classes.iter().filter(|&&it| it == class).count());
+        let share = 100.0 * late as f64 / self.count().max(1) as f64;
+        format!("{unsafe_count} unsafe, {stuck} never recover, {late} late ({share:.1} %)")
     }
 
     fn add(&mut self, seed: u64, passed: PassedSeed) {
@@ -115,7 +128,11 @@ fn run_seeds(
             Err(failure) if !sweep.counts(&failure) => {}
             Err(failure) => {
                 println!("{failure}\n  repeat: {}", sweep.repeat_command(seed));
-                results.failed_seeds.push(seed);
+                let class = FailureClass::of(&failure);
+                results.classes.push(class);
+                if class != FailureClass::Late || sweep.fails_if_late {
+                    results.failed_seeds.push(seed);
+                }
             }
         }
     }
@@ -144,12 +161,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_seed_runs_once_and_failures_and_panics_are_counted() {
+    fn every_seed_runs_once_and_all_failures_but_late_ones_count() {
         let options = "transport".to_string();
+        let (stops_at_failure, fails_if_late, only_invariant) = (false, false, None);
         let sweep =
-            Sweep { first: 5, count: 10, stops_at_failure: false, only_invariant: None, options };
+            Sweep { first: 5, count: 10, stops_at_failure, fails_if_late, only_invariant, options };
         let results = run(&sweep, |seed| match seed {
-            6 => Err("seed 6: failed".to_string()),
+            6 => Err("seed 6: I-36: no answer; last error: I-36: late:".to_string()),
+            8 => Err("seed 8: I-36: late: no answer".to_string()),
             7 => panic!("failed"),
             _ => Ok(PassedSeed {
                 trace: seed,
@@ -158,10 +177,8 @@ mod tests {
             }),
         });
         assert_eq!((results.count(), results.failed_seeds.len()), (10, 2));
-        assert_eq!(results.totals, [("runs", 8)]);
-        assert_eq!(
-            results.traces.keys().copied().collect::<Vec<_>>(),
-            [5, 8, 9, 10, 11, 12, 13, 14]
-        );
+        assert_eq!(results.describe_classes(), "1 unsafe, 1 never recover, 1 late (10.0 %)");
+        assert_eq!(results.totals, [("runs", 7)]);
+        assert!(results.traces.keys().eq(&[5, 9, 10, 11, 12, 13, 14]));
     }
 }

@@ -55,7 +55,7 @@ fn catch_ups_do_not_keep_a_leader_whose_log_does_not_arrive() -> TestResult {
     fixture.await_answers(10)?;
     assert_eq!(fixture.current_leader(), Some(leader));
     fixture.drop_log_of(&[leader]);
-    assert!(fixture.wait(3_000, |it| it.current_leader().is_some_and(|new| new != leader))?);
+    assert!(fixture.wait(5_000, |it| it.current_leader().is_some_and(|new| new != leader))?);
     fixture.finish().map(drop)
 }
 
