@@ -151,26 +151,6 @@ pub(crate) fn run(check: &Check, command: &str) -> ExitCode {
     }
 }
 
-/// Commands of earlier versions, each with the check that it runs.
-const OLD_COMMANDS: [(&str, &str); 7] = [
-    ("seeds", "simulate"),
-    ("images", "crash"),
-    ("flips", "corrupt"),
-    ("model", "model"),
-    ("chaos", "chaos"),
-    ("interop", "interop"),
-    ("bugs", "known-bugs"),
-];
-
-/// Replaces an earlier command with the present one: `xtask seeds` with `xtask check simulate`.
-pub(crate) fn replace_old_command(mut words: Vec<String>) -> Vec<String> {
-    let old = words.get(1).and_then(|word| OLD_COMMANDS.iter().find(|(old, _)| old == word));
-    if let Some((_, new)) = old {
-        words.splice(1..2, ["check".to_string(), (*new).to_string()]);
-    }
-    words
-}
-
 /// The command line for these words. `cargo xtask` replaces the first one, the program's path.
 pub(crate) fn command_line(words: &[String]) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./=,:@%+".contains(it);
@@ -192,26 +172,6 @@ pub(crate) fn find_repeat_command(line: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Arguments, Task};
-    use clap::Parser as _;
-
-    fn words(command: &str) -> Vec<String> {
-        command.split(' ').map(str::to_string).collect()
-    }
-
-    #[test]
-    fn an_earlier_command_runs_the_check_with_the_same_options() {
-        let words = replace_old_command(words("xtask seeds cluster --first 7 --help"));
-        assert_eq!(words.join(" "), "xtask check simulate cluster --first 7 --help");
-        let Task::Check { check: Check::Simulate(it) } = Arguments::parse_from(words).task else {
-            panic!("another task");
-        };
-        assert_eq!(it.options.join(" "), "cluster --first 7 --help");
-        for (old, _) in OLD_COMMANDS {
-            let words = replace_old_command(vec!["xtask".into(), old.into()]);
-            assert!(Arguments::try_parse_from(words).is_ok(), "{old}");
-        }
-    }
 
     #[test]
     fn a_report_names_the_figures_or_the_command_that_repeats_the_failure() {

@@ -52,7 +52,7 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    let words = check::replace_old_command(std::env::args().collect());
+    let words: Vec<String> = std::env::args().collect();
     match Arguments::parse_from(&words).task {
         Task::Tidy => report(tidy::check(&tidy::root())),
         Task::Check { check } => check::run(&check, &check::command_line(&words)),

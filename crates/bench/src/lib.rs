@@ -295,9 +295,9 @@ fn prepare(
     settings: &Settings,
     (print, create_keys): Program,
 ) -> Result<([WorkDirectory; 2], BenchConfig), Failure> {
-    if point::ARE_BUILT_IN {
+    if point::ARE_BUILT_IN || cfg!(debug_assertions) {
         print(format_args!(
-            "warning: this program contains fault-injection hooks, which make it slower: build it \
+            "warning: this program was built for tests or first steps, and is slower: build it \
              with `cargo build --release`, without `--workspace`\n\n"
         ))?;
     }

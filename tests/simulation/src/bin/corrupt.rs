@@ -19,7 +19,7 @@ struct Arguments {
     #[arg(long, default_value_t = 50_000)]
     count: u64,
     /// The first seed.
-    #[arg(long, alias = "first", default_value_t = 1)]
+    #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Each seed has numbered cases of damage. Run only the case with this number, for the first
     /// seed. The report of a failure contains this number.

@@ -22,7 +22,7 @@ struct Arguments {
     #[arg(long, default_value_t = 100_000)]
     count: u64,
     /// The first seed.
-    #[arg(long, alias = "first", default_value_t = 1)]
+    #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Check only protocols whose names contain this.
     #[arg(long, default_value = "")]
