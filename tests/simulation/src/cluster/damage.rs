@@ -325,7 +325,9 @@ impl SimulationRun {
 
     /// Whether each piece that is damaged on another member is kept without this one.
     pub(super) fn can_lose_pieces(&self, member: usize) -> bool {
-        if !self.has_damage() {
+        if self.has_last_table_file(member) {
+            return false;
+        } else if !self.has_damage() {
             return true;
         }
         let all = self.all_pieces();

@@ -88,14 +88,28 @@ impl SimulationRun {
         )
     }
 
+    /// The members that have this file intact, now and after a power cut. A deleted file stays
+    /// durable until its directory is synced.
+    fn keepers(&self, path: &Path) -> impl Iterator<Item = usize> {
+        (0..self.members.len()).filter(move |&it| {
+            is_intact(path, read_file(&self.ports_of(it), path))
+                && is_intact(path, self.world.durable_bytes(self.members[it].host, path))
+        })
+    }
+
+    /// Whether this member is the only one with a file that the snapshot of another one names.
+    pub(super) fn has_last_table_file(&self, member: usize) -> bool {
+        let others = (0..self.members.len()).filter(|&it| self.plan.has_shop && it != member);
+        let mut named = others.flat_map(|it| named_files(&self.ports_of(it), self.plan.services));
+        named.any(|path| self.keepers(&path).eq([member]))
+    }
+
     /// Changes or deletes some files of a member, of which two others have intact copies.
     pub(super) fn damage_tables(&mut self, member: usize, rng: &mut Rng) {
         let (ports, host) = (self.ports_of(member), self.members[member].host);
         for path in named_files(&ports, self.plan.services) {
-            let durable = |it: usize| self.world.durable_bytes(self.members[it].host, &path);
-            let copies = (0..self.members.len()).filter(|it| is_intact(&path, durable(*it)));
-            let Some(bytes) = durable(member).filter(|_| copies.count() > 2 && rng.chance(0.4))
-            else {
+            let is_hit = self.keepers(&path).count() > 2 && rng.chance(0.4);
+            let Some(bytes) = read_file(&ports, &path).filter(|it| is_hit && !it.is_empty()) else {
                 continue;
             };
             self.log(format_args!("member {member}: damage of {path:?}"));
