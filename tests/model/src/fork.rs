@@ -103,13 +103,12 @@ impl World {
     fn claim(&self, state: &State, member: usize) -> LogClaim {
         let old = LogIdentity::new(1);
         let new = LogIdentity::new(2).forked(Some(old.id), Position(0), ForkCause::KeepLog);
-        let mut claim = LogClaim::default();
-        claim.state = match self.ghost(state).histories[member] {
+        let state = match self.ghost(state).histories[member] {
             History::None => IdentityState::None,
             History::Old => IdentityState::Established(old),
             History::New => IdentityState::Established(new),
         };
-        claim
+        LogClaim { state, ..LogClaim::default() }
     }
 
     /// Checks that a member records no entry from a member of the other history.

@@ -304,12 +304,13 @@ fn open_files(
     let state = (has_log && exists(NODE_STATE_FILE)?).then(open_state).transpose()?;
     let mut file = MembershipFile::new(&ports.files, path);
     let stored = file.read().map_err(failed)?;
-    let mut facts = DirectoryFacts::default();
-    facts.has_terms = log.as_ref().map(|(log, _)| !log.terms().is_empty());
     let has_voted = state.as_ref().map(|it| it.0.candidate_term() > LeadershipTermId::NONE);
-    facts.has_voted = if mark_file_vote > LeadershipTermId::NONE { Some(true) } else { has_voted };
-    facts.is_membership_valid = file.exists().map_err(failed)?.then_some(stored.is_some());
-    facts.was_member = was_member;
+    let facts = DirectoryFacts {
+        has_terms: log.as_ref().map(|(log, _)| !log.terms().is_empty()),
+        has_voted: if mark_file_vote > LeadershipTermId::NONE { Some(true) } else { has_voted },
+        is_membership_valid: file.exists().map_err(failed)?.then_some(stored.is_some()),
+        was_member,
+    };
     let actions = facts.actions().ok_or_else(|| DirectoryError::VoteLost(path.to_path_buf()))?;
     let (mut membership, mut findings) = (stored, Vec::new());
     for action in actions {

@@ -183,11 +183,7 @@ impl Consensus {
             Input::Archive(ArchiveInput::SnapshotTaken { recording_id }) => {
                 self.ctx.on_snapshot_taken(recording_id);
             }
-            Input::Control(control) => {
-                if self.leads() {
-                    self.ctx.control.request(control);
-                }
-            }
+            Input::Control(control) if self.leads() => _ = self.ctx.control.request(control),
             _ => {}
         }
     }

@@ -142,7 +142,7 @@ impl Fingerprints {
         let (status, recorder) = (core.status(), core.status().fingerprints);
         let released = recorder.own_votes().map(|it| it.released_position).min().unwrap_or(0);
         if status.election_state == ElectionState::Closed {
-            let first_commit = self.first_commit.get_or_insert_with(|| status.commit_position);
+            let first_commit = self.first_commit.get_or_insert(status.commit_position);
             self.is_confirmed |= released >= first_commit.0;
         }
         let doubt = (status.is_leading && recorder.is_holding())

@@ -259,9 +259,7 @@ mod tests {
     use super::*;
 
     fn claim(id: u64) -> LogClaim {
-        let mut claim = LogClaim::default();
-        claim.state = IdentityState::Established(LogIdentity::new(id));
-        claim
+        LogClaim { state: IdentityState::Established(LogIdentity::new(id)), ..LogClaim::default() }
     }
 
     fn admit(identities: &mut Identities, (member, session): (i32, i32), id: u64) -> bool {

@@ -52,7 +52,7 @@ pub(super) struct Ticket {
 
 impl Ticket {
     pub(super) fn submit(request: Request, counters: &mut dyn Counters) -> Result<Self, Failure> {
-        let old = counters.get(RESULT.type_id).and(counters.get(REQUEST.type_id));
+        let old = counters.get(RESULT.type_id).and_then(|_| counters.get(REQUEST.type_id));
         let (old, request) = (old.ok_or(NO_COUNTER)?, request.word());
         let is_written = old <= 0 && counters.replace(REQUEST.type_id, old, request);
         let number = 1_i64.wrapping_sub(old) & TICKET_MASK;
