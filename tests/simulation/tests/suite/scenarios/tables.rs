@@ -50,7 +50,8 @@ fn members_write_the_files_of_a_followers_snapshot_themselves_and_delete_old_one
 /// The archive reports a copy as complete before the last sync, with which its recording stops.
 #[test]
 fn a_member_with_slow_syncs_keeps_its_copy_of_a_snapshot() -> TestResult {
-    let mut fixture = cluster(7, 3, BY_FOLLOWER)?;
+    // The source has to keep a snapshot for longer than the slow member needs for its files.
+    let mut fixture = cluster(7, 3, &BY_FOLLOWER.replace("32768", "131072"))?;
     let leader = fixture.leader()?;
     let host = fixture.host(leader);
     fixture.world().slow_syncs(host, Nanos::from_millis(150));
