@@ -1,7 +1,7 @@
 //! Counters: each has one writer, any number of readers, and a record with a label for tools.
 //!
-//! Layout: [`wire::counters`]. The driver allocates and frees counters ([`CountersManager`]). The
-//! owner of a counter writes its value ([`Counter`]); any other thread or process reads it
+//! Layout: [`mod@wire::counters`]. The driver allocates and frees counters ([`CountersManager`]).
+//! The owner of a counter writes its value ([`Counter`]); any other thread or process reads it
 //! ([`CounterReader`], [`CountersReader`]).
 //!
 //! By default, an id is reused one second after its counter was freed. Code that keeps a counter id

@@ -46,7 +46,7 @@ fn flags_that_would_have_no_effect_and_unclear_durations_are_refused() {
     assert!(refusal(&format!("{BACKUP} --s3-region x")).contains("need --to"));
     assert!(refusal("backup verify copy --log 1").contains("need an address"));
     assert!(refusal("backup repair s3://bucket member").contains("needs a directory"));
-    for keep in ["0", "30", "1y"] {
+    for keep in ["0", "30", "1w"] {
         assert!(refusal(&format!("{BACKUP} --to s3://b --keep {keep}")).contains("above 0"));
     }
 }

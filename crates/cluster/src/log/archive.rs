@@ -64,7 +64,7 @@ const FAULTS_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestToCore {
     /// The endpoint to which the log is replayed for this follower, from
-    /// [`consensus::Consensus::catchup_endpoint`]. Pass it to
+    /// the status of the core. Pass it to
     /// [`LogArchive::give_catchup_endpoint`].
     CatchupEndpoint(MemberId),
     /// The messages of a snapshot, from [`crate::snapshots::module_state::messages`]. Pass them to

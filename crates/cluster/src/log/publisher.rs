@@ -83,7 +83,7 @@ impl LogPublisher {
     ///
     /// # Errors
     /// See [`AppendError`]: this member cannot continue as the leader, unless
-    /// [`AppendError::affects_only_this_message`] is true.
+    /// `AppendError::affects_only_this_message` is true.
     #[inline(always)]
     pub fn append_message(
         &mut self,

@@ -97,7 +97,7 @@ impl Gauge {
     }
 
     /// The value of the counter according to the core (crate `consensus`). `None` for counters that
-    /// the module's agent sets through [`Gauges::get_mut`].
+    /// the module's agent sets through `Gauges::get_mut`.
     #[must_use]
     pub fn value(self, core: &Consensus) -> Option<i64> {
         let count = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);

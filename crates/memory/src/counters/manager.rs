@@ -79,7 +79,7 @@ impl CountersManager {
     }
 
     /// Like [`allocate`](Self::allocate), with a key that one of the key types in
-    /// [`wire::counters`] has encoded.
+    /// [`mod@wire::counters`] has encoded.
     ///
     /// # Errors
     /// As [`allocate`](Self::allocate).
