@@ -11,7 +11,7 @@ use client::{Action, ExclusivePublication, FragmentAssembler, Handle, OfferError
 use cluster_client::place_at;
 use runtime::background::Workers;
 use runtime::{Nanos, Now, Ports, Work};
-use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits};
+use wire::cluster::feed::{FeedMessage, MAGIC, ServiceTraits, Start};
 use wire::cluster::ingress::SESSION_HEADER_LENGTH;
 use wire::cluster::private_events::{FOR_GATEWAY, Reader};
 use wire::cluster::query::load::{BUSY, QueryBegun};
@@ -300,7 +300,7 @@ fn route<'a>(
         (Some(principal), Some(FeedMessage::FeedRead(read))) if read.magic == MAGIC => {
             let is_for_gateway =
                 envelope.key == FOR_GATEWAY && is_gateway(request.encoded_principal);
-            let consumer = admit(host, principal, (is_operator, is_for_gateway));
+            let consumer = admit(host, read.start, principal, (is_operator, is_for_gateway));
             match consumer.map(|consumer| reads.add(request, (read, consumer), now)) {
                 None => {
                     (AnswerStatus::Refused, "the service does not let this principal read its feed")
@@ -333,9 +333,10 @@ fn route<'a>(
     Route::Container(status)
 }
 
-/// Decides what a principal sees of the feed; `None` if it may not read it.
+/// Decides what a principal sees of the feed; `None` if it may not make this read.
 fn admit(
     host: &mut Host,
+    start: Start,
     principal: &[u8],
     (is_operator, is_for_gateway): (bool, bool),
 ) -> Option<Consumer> {
@@ -351,7 +352,8 @@ fn admit(
         () if sees_all => Reader::All,
         () => Reader::Named(principal.to_vec()),
     };
-    Some(Consumer { reader, sees_all })
+    // Only a member of an earlier build has a reason for another start.
+    (sees_all || !matches!(start, Start::Unknown(_))).then_some(Consumer { reader, sees_all })
 }
 
 /// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.
