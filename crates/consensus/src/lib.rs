@@ -146,6 +146,7 @@ pub use interface::message::{
     PeerMessage, RequestVote, SnapshotPosition, SnapshotState, StopCatchup, TerminationAck,
     TerminationPosition, Vote,
 };
+pub use interface::observation::Observation;
 pub use interface::transfer_error::TransferError;
 pub use log::Loss;
 pub use log::term::{Incoherent, TermRecord, TermTable};
@@ -159,7 +160,7 @@ pub use membership::identity::{
 };
 pub use membership::new_disk::{DirectoryAction, DirectoryFacts, NewDiskCause};
 pub use membership::{Incarnation, Introduction, KnownMemberships, Membership, PROPOSED_MAX, Seat};
-pub use progress::{Health, Observation, PeerProgress, ProgressRule};
+pub use progress::{Health, PeerProgress, ProgressRule};
 pub use read_index::ReadTicket;
 pub use snapshot::recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
 pub use state::control::{ModuleState, Toggle};

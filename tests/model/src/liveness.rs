@@ -6,7 +6,7 @@
 //! election is complete, and all sound members have committed a new entry. A state is stuck if the
 //! cluster does not serve again from there. The invariants of the search hold on the way.
 
-use consensus::{ElectionState, Observation, ProgressRule};
+use consensus::{ElectionState, Input, Observation, ProgressRule};
 use wire::cluster::progress::ProgressReport;
 use wire::position::Position;
 
@@ -160,7 +160,7 @@ impl Cluster {
         }
         for (to, report) in std::mem::take(&mut self.reports) {
             let now = self.nodes[to].time();
-            self.nodes[to].core.on_progress_report(&report, now);
+            self.nodes[to].core.handle(now, Input::Progress(report));
         }
         for member in 0..self.nodes.len() {
             if !self.conditions.has(member, Fault::Dead) {
@@ -247,7 +247,7 @@ impl Cluster {
             conditions.has(member, Fault::Service).then_some(Position(0));
         observation.state_differs = conditions.has(member, Fault::State);
         let now = node.time();
-        node.core.observe_progress(&observation, now);
+        node.core.handle(now, Input::Observation(&observation));
         node.core.drain_progress_reports(|to, report| {
             let to = to.0 as usize;
             if conditions.connects(member, to) && conditions.like_aeron != Some(to) {

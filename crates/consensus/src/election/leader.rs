@@ -247,7 +247,9 @@ impl Leader {
             Input::Archive(ArchiveInput::RecordingStopped { .. } | ArchiveInput::Failed)
                 if ctx.control.state != ModuleState::Terminating =>
             {
-                ctx.on_log_failure(&self);
+                if !self.is_election_complete() {
+                    ctx.on_log_failure();
+                }
                 return restart(ctx);
             }
             _ => {

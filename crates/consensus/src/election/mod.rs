@@ -29,6 +29,7 @@ use crate::id::MemberId;
 use crate::interface::election_state::ElectionState;
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::PeerMessage;
+use crate::progress::{Phase, Step};
 use ballot::{CandidateBallot, FollowerBallot};
 use canvass::Canvass;
 use follower::Follower;
@@ -82,6 +83,23 @@ impl Election {
     #[inline]
     pub(crate) fn follows(&self) -> bool {
         matches!(self, Self::Follower(follower) if follower.state() == ElectionState::Closed)
+    }
+
+    pub(crate) fn phase(&self, ctx: &Context) -> Phase {
+        let (step, awaits_archive, read_limit) = match self {
+            Self::Starting => (Step::Starting, false, None),
+            Self::Init => (Step::Init, true, None),
+            Self::Follower(it) => (Step::Follower, false, it.read_limit(ctx)),
+            Self::Leader(it) => {
+                let (awaits_followers, has_replicated_base) =
+                    (it.awaits_followers(), it.has_replicated_base());
+                let step = Step::Leader { awaits_followers, has_replicated_base };
+                (step, it.awaits_recording(), it.read_limit())
+            }
+            _ => (Step::Leaderless, matches!(self, Self::Truncation(_)), None),
+        };
+        let is_in_service = self.state() == ElectionState::Closed;
+        Phase { step, is_in_service, awaits_archive, read_limit }
     }
 
     /// See [`crate::Status::tick_due`].
@@ -287,7 +305,7 @@ impl Context {
     /// As the leader: whether a member has the log and keeps up with it.
     pub(crate) fn is_sound(&self, id: MemberId, election: &Election) -> bool {
         let condition = match self.members.get(id) {
-            Some(_) if id == self.id() => self.own_condition(election),
+            Some(_) if id == self.id() => self.own_condition(&election.phase(self)),
             Some(member) => self.condition_of(member),
             None => MemberCondition::Unknown,
         };

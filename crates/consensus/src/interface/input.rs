@@ -18,8 +18,8 @@ use crate::id::{
 };
 use crate::interface::config::FormatOptions;
 use crate::interface::message::PeerMessage;
+use crate::interface::observation::Observation;
 use crate::membership::Introduction;
-use crate::progress::Observation;
 use crate::repair::Hole;
 
 /// One event that the agent reports to the core.

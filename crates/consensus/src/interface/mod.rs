@@ -7,4 +7,5 @@ pub(crate) mod election_state;
 pub(crate) mod event;
 pub(crate) mod input;
 pub(crate) mod message;
+pub(crate) mod observation;
 pub(crate) mod transfer_error;

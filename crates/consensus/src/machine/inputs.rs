@@ -74,7 +74,7 @@ impl Consensus {
             Input::TransferAck(ref ack) => transfers.clients.on_ack(ack, ctx.leadership.term),
             Input::ServicePosition(position) => transfers.service_position = position,
             Input::Padded(end) => self.on_padded(end),
-            Input::Observation(observation) => self.observe_progress(observation, now),
+            Input::Observation(observation) => self.on_observation(observation, now),
             Input::Progress(ref report) => self.on_progress_report(report, now),
             Input::Read(ref message) => self.on_read_message(message, now.mono),
             Input::QueriesEnded => self.reads.cancel_tickets(),

@@ -6,6 +6,7 @@ mod fingerprints;
 mod inputs;
 mod log;
 mod members;
+mod progress;
 mod reads;
 mod repair;
 pub(crate) mod status;

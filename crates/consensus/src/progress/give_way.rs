@@ -6,14 +6,11 @@ use wire::time::Nanos;
 
 use super::lateness::{Lateness, Work};
 use super::reports::has_flag;
-use super::{ProgressRule, is_in_service};
+use super::{Phase, ProgressRule, Step};
 use crate::context::Context;
 use crate::context::members::Member;
 use crate::context::waits::Wait;
-use crate::election::leader::Leader;
-use crate::election::{self, Election};
 use crate::id::LeadershipTermId;
-use crate::machine::Consensus;
 
 /// The last time that this member gave way.
 #[derive(Clone, Copy, Debug)]
@@ -26,38 +23,32 @@ pub(super) struct GaveWay {
     pub(super) is_back: bool,
 }
 
-impl Consensus {
-    pub(super) fn give_way_if_late(&mut self) {
-        let (ctx, Election::Leader(leader)) = (&mut self.ctx, &self.election) else { return };
-        let (term, at) = (ctx.leadership.term, ctx.mono());
-        let cause = if ctx.control.termination.is_some() {
-            return;
-        } else if ctx.progress.state_differs() && leader.has_replicated_base() {
+impl Context {
+    /// Whether this member leads and has to give way now. If so, it notes that it does.
+    pub(crate) fn gives_way(&mut self, phase: &Phase) -> bool {
+        let Step::Leader { has_replicated_base, .. } = phase.step else { return false };
+        let (term, at) = (self.leadership.term, self.mono());
+        let cause = if self.control.termination.is_some() {
+            return false;
+        } else if self.progress.state_differs() && has_replicated_base {
             StallCause::StateDiffers
-        } else if let Some(work) = ctx.late_work(leader) {
-            ctx.progress.brake.on_gave_way(term.0, work);
-            ctx.cause_of(work)
+        } else if let Some(work) = self.late_work(has_replicated_base) {
+            self.progress.brake.on_gave_way(term.0, work);
+            self.cause_of(work)
         } else {
-            return;
+            return false;
         };
         // The next report tells the brakes of the other members which work has waited.
-        ctx.progress.stall.0 = cause;
-        ctx.progress.gave_way = Some(GaveWay { term, cause, at, is_back: false });
-        ctx.progress.give_way_count += 1;
-        ctx.progress.lateness[Work::Commit as usize] = Lateness::default();
-        let before = self.election.state();
-        self.election = election::restart(ctx);
-        ctx.waits.on_transition(before, self.election.state());
+        self.progress.stall.0 = cause;
+        self.progress.gave_way = Some(GaveWay { term, cause, at, is_back: false });
+        self.progress.give_way_count += 1;
+        self.progress.lateness[Work::Commit as usize] = Lateness::default();
+        true
     }
-}
 
-impl Context {
-    /// Called when a leader cannot create or record its log. In its election that counts as giving
+    /// Called when a leader cannot create or record its log in its election. That counts as giving
     /// way. Otherwise its voters would wait for it, and it would win again.
-    pub(crate) fn on_log_failure(&mut self, leader: &Leader) {
-        if leader.is_election_complete() {
-            return;
-        }
+    pub(crate) fn on_log_failure(&mut self) {
         let is_out_of_memory = self.progress.observation.is_out_of_memory;
         let cause = if is_out_of_memory { StallCause::SharedMemory } else { StallCause::Recording };
         let (term, at) = (self.leadership.term, self.mono());
@@ -65,7 +56,7 @@ impl Context {
     }
 
     /// Updates the lateness of each kind of work, and releases the brake after relief.
-    pub(super) fn measure_lateness(&mut self, election: &Election) {
+    pub(super) fn measure_lateness(&mut self, phase: &Phase) {
         let (usual, span) = (self.wait(Wait::UsualLag), self.progress.span);
         for work in Work::ALL {
             let (age, limit) = (self.age_of(work), self.braked_limit(work));
@@ -80,11 +71,11 @@ impl Context {
                 && it.stall == StallCause::None
                 && it.commit_wait_ns < usual.0
         };
-        let report = match election {
-            Election::Leader(_) => self.progress.sent.as_ref().map(|(report, _)| report),
+        let report = match phase.step {
+            Step::Leader { .. } => self.progress.sent.as_ref().map(|(report, _)| report),
             _ => self.leader_report(),
         };
-        let is_served = report.map_or_else(|| is_in_service(election), is_prompt);
+        let is_served = report.map_or(phase.is_in_service, is_prompt);
         self.progress.relief.observe(is_served.then_some(self.leadership.term.0), span);
         if self.progress.relief.duration >= self.wait(Wait::ServiceStall) {
             self.progress.brake.on_relief();
@@ -99,11 +90,11 @@ impl Context {
     }
 
     /// The work for which this leader has to give way now.
-    fn late_work(&self, leader: &Leader) -> Option<Work> {
+    fn late_work(&self, has_replicated_base: bool) -> Option<Work> {
         // A member wins in spite of its stall if no other log is long enough. If it gave way at
         // once, that would stay so.
         let copy_time = self.progress.measures.first_replication.duration;
-        let is_copying = !leader.has_replicated_base() && copy_time < self.wait(Wait::Stall);
+        let is_copying = !has_replicated_base && copy_time < self.wait(Wait::Stall);
         let is_late = |&work: &Work| {
             if !self.progress.follows(ProgressRule::StayAmongEquals) {
                 return self.age_of(work) >= self.limit_of(work);

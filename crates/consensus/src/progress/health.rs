@@ -4,10 +4,10 @@
 use wire::cluster::progress::{MemberCondition, StallCause};
 use wire::time::Nanos;
 
+use super::Phase;
 use super::lateness::Work;
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::machine::status::Status;
 use crate::state::control::ModuleState;
 
 /// The facts from which health checks, metrics and events follow. The counters of
@@ -28,35 +28,31 @@ pub struct Health {
     pub give_way_cause: StallCause,
 }
 
-impl Status<'_> {
-    /// What this member knows of its own progress, and of that of the cluster.
-    #[must_use]
-    pub fn health(self) -> Health {
-        let (ctx, progress) = (&self.core.ctx, &self.core.ctx.progress);
+impl Context {
+    pub(crate) fn health(&self, phase: &Phase) -> Health {
+        let progress = &self.progress;
         let (stall, stall_duration) = progress.stall;
-        let leader = ctx.leadership.leader.filter(|&leader| leader != ctx.id());
-        let report = leader.and_then(|leader| ctx.report_of(leader));
+        let leader = self.leadership.leader.filter(|&leader| leader != self.id());
+        let report = leader.and_then(|leader| self.report_of(leader));
         let sound_members = match leader {
             Some(_) => report.and_then(|report| usize::try_from(report.sound_count).ok()),
-            None => Some(ctx.sound_count(&self.core.election)),
+            None => Some(self.sound_count(phase)),
         };
         let own_commit_wait = progress.measures.commit.duration;
         Health {
-            condition: ctx.own_condition(&self.core.election),
+            condition: self.own_condition(phase),
             stall,
             stall_duration,
-            stall_timeout: ctx.wait(Wait::Stall),
+            stall_timeout: self.wait(Wait::Stall),
             commit_wait: report.map_or(own_commit_wait, |it| Nanos(it.commit_wait_ns.max(0))),
             service_wait: progress.measures.service_standstill.duration,
-            service_behind_others: ctx.service_behind_others(),
+            service_behind_others: self.service_behind_others(),
             sound_members,
             give_way_count: progress.give_way_count,
             give_way_cause: progress.gave_way.map_or(StallCause::None, |last| last.cause),
         }
     }
-}
 
-impl Context {
     fn service_behind_others(&self) -> Nanos {
         let total = self.progress.lateness[Work::Service as usize].total;
         let behind = total.min(self.age_of(Work::Service));

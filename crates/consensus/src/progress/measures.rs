@@ -5,12 +5,12 @@ use alloc::collections::BTreeMap;
 use wire::position::Position;
 use wire::time::{EpochNanos, Nanos};
 
-use super::is_in_service;
+use super::Phase;
+use super::Step;
 use super::lag::{Ingress, Lag, Standstill};
 use super::lateness::Work;
 use crate::context::Context;
 use crate::context::waits::Wait;
-use crate::election::Election;
 use crate::id::{LeadershipTermId, MemberId};
 use crate::state::control::ModuleState;
 
@@ -100,18 +100,18 @@ impl Context {
     }
 
     /// Updates all measures.
-    pub(super) fn measure(&mut self, election: &Election) {
+    pub(super) fn measure(&mut self, phase: &Phase) {
         let span = self.progress.span;
         self.measure_cycle(span);
-        self.measure_disk(election, span);
-        self.measure_services(election, span);
-        self.measure_reception(election, span);
-        self.measure_leadership(election, span);
+        self.measure_disk(phase, span);
+        self.measure_services(phase, span);
+        self.measure_reception(phase, span);
+        self.measure_leadership(phase, span);
         let is_out_of_memory = self.progress.observation.is_out_of_memory;
         self.progress.measures.memory.observe(is_out_of_memory.then_some(0), span);
     }
 
-    fn measure_disk(&mut self, election: &Election, span: Nanos) {
+    fn measure_disk(&mut self, phase: &Phase, span: Nanos) {
         let (now, usual) = (self.now, self.wait(Wait::UsualLag));
         let (log, measures) = (&self.log, &mut self.progress.measures);
         let wait = measures.disk_wait();
@@ -122,21 +122,15 @@ impl Context {
             measures.slow_disk_until = Nanos(0);
         }
         measures.last_observed = (log.recorded, now.epoch);
-        measures.recordable = match election {
-            Election::Leader(_) => log.published,
-            Election::Follower(_) => {
-                self.progress.observation.received_position.unwrap_or_default()
-            }
+        measures.recordable = match phase.step {
+            Step::Leader { .. } => log.published,
+            Step::Follower => self.progress.observation.received_position.unwrap_or_default(),
             // The archive still writes what it had received when the election began.
-            Election::Init => measures.recordable,
+            Step::Init => measures.recordable,
             _ => Position(0),
         };
         measures.recording.observe(log.recorded.0, measures.recordable.0, span);
-        let awaits_archive = match election {
-            Election::Init | Election::Truncation(_) => true,
-            Election::Leader(leader) => leader.awaits_recording(),
-            _ => false,
-        };
+        let awaits_archive = phase.awaits_archive;
         let record = self.out.pending_record().map(u64::cast_signed);
         measures.storage.observe(record.or_else(|| awaits_archive.then_some(-1)), span);
         // Only later snapshots wait for the record of a snapshot, and the other members may have
@@ -160,7 +154,7 @@ impl Context {
         measures.slow_cycles = Nanos((measures.slow_cycles.0 + change / 2).clamp(0, limit / 2 * 3));
     }
 
-    fn measure_services(&mut self, election: &Election, span: Nanos) {
+    fn measure_services(&mut self, phase: &Phase, span: Nanos) {
         let usual = self.wait(Wait::UsualLag);
         let (log, services) = (&self.log, &self.state.services);
         let measures = &mut self.progress.measures;
@@ -177,12 +171,7 @@ impl Context {
             None => measures.service_position,
         }
         .max(services.acknowledged_position());
-        let executable = match election {
-            Election::Leader(leader) => leader.read_limit(),
-            Election::Follower(follower) => follower.read_limit(self),
-            _ => None,
-        };
-        let executable = executable.unwrap_or_default().max(self.log.committed());
+        let executable = phase.read_limit.unwrap_or_default().max(self.log.committed());
         let measures = &mut self.progress.measures;
         // Each acknowledgement counts like a byte of the log. Services may take any time to start.
         let (acknowledged, requested) = services.action_counts(executable);
@@ -190,24 +179,24 @@ impl Context {
         let snapshot = self.control.snapshot.as_ref().filter(|it| it.position <= executable);
         let requested = requested + i64::from(snapshot.is_some_and(|it| !it.is_in_background()));
         let done = measures.service_position.0 + acknowledged;
-        let due = match election {
-            _ if self.control.state == ModuleState::Init => done,
+        let due = match self.control.state {
+            ModuleState::Init => done,
             _ => executable.max(measures.service_position).0 + requested,
         };
         measures.service.observe(done, due, span);
         measures.service_standstill.observe((done < due).then_some(done), span);
         measures.catch_up_time = match self.control.state {
             ModuleState::Snapshot => measures.catch_up_time + span + span,
-            _ if measures.service.duration() < usual && is_in_service(election) => Nanos(0),
+            _ if measures.service.duration() < usual && phase.is_in_service => Nanos(0),
             _ => Nanos(0).max(measures.catch_up_time - span),
         };
     }
 
     /// The measure outlasts the elections with which a follower tries to catch up.
-    fn measure_reception(&mut self, election: &Election, span: Nanos) {
+    fn measure_reception(&mut self, phase: &Phase, span: Nanos) {
         let is_missing =
             self.leader_report().is_some_and(|it| it.log_position > self.log.recorded.0);
-        let is_waiting = is_missing && self.is_able(election) && self.control.is_running();
+        let is_waiting = is_missing && self.is_able(phase) && self.control.is_running();
         let (timeout, now) = (self.wait(Wait::Stall), self.mono());
         let measures = &mut self.progress.measures;
         let value = self.log.recorded.0 + measures.service_position.0;
@@ -237,11 +226,11 @@ impl Context {
         slow.contains(&self.progress.measures.recording.duration())
     }
 
-    fn measure_leadership(&mut self, election: &Election, span: Nanos) {
+    fn measure_leadership(&mut self, phase: &Phase, span: Nanos) {
         let followers = self.sum_of_follower_positions();
         let (log, committed) = (&self.log, self.log.committed());
-        let (commit, replication) = match election {
-            Election::Leader(leader) if leader.is_election_complete() => {
+        let (commit, replication) = match phase.step {
+            Step::Leader { .. } if phase.is_in_service => {
                 let value = Some(committed.0);
                 // Catch-ups can commit the whole log while its stream stands still. The entries
                 // that wait are then those that the log does not take.
@@ -254,18 +243,17 @@ impl Context {
                     value.filter(|_| log.recorded > committed || is_blocked),
                 )
             }
-            Election::Leader(leader) if leader.awaits_followers() => (None, Some(followers)),
+            Step::Leader { awaits_followers: true, .. } => (None, Some(followers)),
             _ => (None, None),
         };
         // Services that lag hold up the log too, and it moves again only a moment after they do.
         let replication = replication.filter(|_| self.keeps_up() && self.could_followers_record());
-        let leads = matches!(election, Election::Leader(_)) && is_in_service(election);
-        let is_serving =
-            leads && self.control.state == ModuleState::Active && self.is_able(election);
+        let leads = matches!(phase.step, Step::Leader { .. }) && phase.is_in_service;
+        let is_serving = leads && self.control.state == ModuleState::Active && self.is_able(phase);
         let is_in_snapshot = leads && self.control.state == ModuleState::Snapshot;
         let has_heard_client = core::mem::take(&mut self.progress.has_heard_client);
         let usual = self.wait(Wait::UsualLag);
-        let is_new = matches!(election, Election::Leader(it) if !it.has_replicated_base());
+        let is_new = matches!(phase.step, Step::Leader { has_replicated_base: false, .. });
         let measures = &mut self.progress.measures;
         measures.first_replication.observe(is_new.then_some(self.leadership.term.0), span);
         measures.commit.observe(commit, span);
@@ -292,12 +280,12 @@ impl Context {
 
     /// Whether this member votes, and its disk and services keep up with what it has received. A
     /// snapshot that it writes alone does not count, because an election cancels that.
-    pub(super) fn is_able(&self, election: &Election) -> bool {
+    pub(super) fn is_able(&self, phase: &Phase) -> bool {
         let observation = &self.progress.observation;
         let only_writes = self.control.follower_snapshot.is_writing()
             && self.progress.measures.disk_wait() < self.wait(Wait::UsualLag);
         (self.keeps_up() || only_writes)
-            && !matches!(election, Election::Starting)
+            && phase.step != Step::Starting
             && !self.is_non_voting()
             && !self.stands_back()
             && !observation.is_out_of_memory

@@ -22,15 +22,15 @@ use alloc::vec::Vec;
 
 use wire::cluster::progress::{ProgressReport, Rank, StallCause};
 use wire::position::Position;
-use wire::time::{Nanos, Now};
+use wire::time::Nanos;
 
 pub use health::Health;
 pub use reports::PeerProgress;
 
-use crate::election::Election;
+use crate::context::Context;
 use crate::id::MemberId;
-use crate::interface::election_state::ElectionState;
-use crate::machine::Consensus;
+use crate::interface::config::Rules;
+use crate::interface::observation::Observation;
 use give_way::GaveWay;
 use lag::Standstill;
 use lateness::{Brake, Lateness, Work};
@@ -38,41 +38,42 @@ use measures::Measures;
 use precedence::Leaderless;
 use reports::Received;
 
-/// What the agent sees of this member, beyond the inputs of the core.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Observation {
-    /// Up to where all services have executed the log. `None` while a service reads no log.
-    pub service_position: Option<Position>,
-    /// Up to where this member has received the leader's log without a gap. `None` without an image
-    /// of that log.
-    pub received_position: Option<Position>,
-    /// On the leader: for how long at least half of the active clients have had a gap in their
-    /// ingress, which retransmissions do not fill.
-    pub ingress_gap: Nanos,
-    /// On the leader: whether flow control keeps any further entry out of the log.
-    pub is_log_blocked: bool,
-    /// Whether the driver lacks shared memory for its streams.
-    pub is_out_of_memory: bool,
-    /// Whether the state of a service differs from that on which a majority agrees.
-    pub state_differs: bool,
-    /// Whether this member copies a snapshot, to join from it.
-    pub is_joining: bool,
-    /// Whether a service lacks files that others may have, or cannot write its own. The member then
-    /// is not sound, but takes part in all else.
-    pub is_incomplete: bool,
+/// What progress needs to know of this member's election.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Phase {
+    pub(crate) step: Step,
+    /// Whether it leads or follows, and has completed its election.
+    pub(crate) is_in_service: bool,
+    /// Whether its next step needs its archive.
+    pub(crate) awaits_archive: bool,
+    /// How far it may read the log now.
+    pub(crate) read_limit: Option<Position>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Starting,
+    Init,
+    Leaderless,
+    Follower,
+    Leader { awaits_followers: bool, has_replicated_base: bool },
 }
 
 /// A rule of docs/internals/progress.md. A test switches it off to show what fails without it.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProgressRule {
+    /// A leader whose work is late gives way.
     GiveWay,
+    /// So does one whose state differs.
     GiveWayForState,
+    /// A leader stays while no other member is ahead.
     StayAmongEquals,
+    /// A member lets those with a better rank stand first.
     StandAside,
+    /// A veto holds for one term.
     LimitVeto,
+    /// A follower's longer timeouts end once its leader has committed.
     EndBackoff,
 }
 
@@ -134,6 +135,10 @@ impl Progress {
         self.received.retain(|&id, _| is_kept(id));
     }
 
+    pub(crate) fn switch_off(&mut self, rule: ProgressRule) {
+        self.switched_off.extend(Rules::ARE_SWITCHABLE.then_some(rule));
+    }
+
     pub(crate) fn follows(&self, rule: ProgressRule) -> bool {
         !self.switched_off.contains(&rule)
     }
@@ -144,42 +149,18 @@ impl Progress {
     }
 }
 
-/// Progress. The agent passes in the reports of the other members. At least once in each heartbeat
-/// interval it calls [`Consensus::observe_progress`], and then
-/// [`Consensus::drain_progress_reports`].
-impl Consensus {
-    /// Measures this member's progress. A stalled leader may begin an election in this call.
-    #[doc(hidden)]
-    pub fn observe_progress(&mut self, observation: &Observation, now: Now) {
-        let ctx = &mut self.ctx;
-        ctx.now = now;
-        if ctx.halt.is_some() {
-            return;
-        }
-        ctx.assert_invariants(&self.election);
+impl Context {
+    /// Updates the measures, and the stall that operators see.
+    pub(crate) fn observe(&mut self, observation: &Observation, phase: &Phase) {
         // A longer span was a pause of this member, in which its disk and services may have had no
         // chance to advance either.
-        let span_max = Nanos(ctx.config.timeouts.leader_heartbeat_timeout.0 / 2);
-        let last = ctx.progress.observed_at.replace(now.mono).unwrap_or(now.mono);
-        ctx.progress.observation = *observation;
-        ctx.progress.span = (now.mono - last).min(span_max);
-        ctx.measure(&self.election);
-        ctx.measure_lateness(&self.election);
-        ctx.progress.stall = ctx.find_stall();
-        ctx.remember_synced_entries(&self.election);
-        self.give_way_if_late();
-        self.ctx.update_rank(&self.election);
-        self.ctx.prepare_report(&self.election);
+        let (now, span_max) =
+            (self.mono(), Nanos(self.config.timeouts.leader_heartbeat_timeout.0 / 2));
+        let last = self.progress.observed_at.replace(now).unwrap_or(now);
+        self.progress.observation = *observation;
+        self.progress.span = (now - last).min(span_max);
+        self.measure(phase);
+        self.measure_lateness(phase);
+        self.progress.stall = self.find_stall();
     }
-
-    /// Switches a rule off, for tests.
-    #[doc(hidden)]
-    pub fn switch_off(&mut self, rule: ProgressRule) {
-        self.ctx.progress.switched_off.extend(crate::Rules::ARE_SWITCHABLE.then_some(rule));
-    }
-}
-
-/// Whether a member in this phase leads or follows, and has completed its election.
-fn is_in_service(election: &Election) -> bool {
-    election.state() == ElectionState::Closed
 }

@@ -6,11 +6,10 @@ use wire::time::Nanos;
 
 use super::lateness::Work;
 use super::reports::has_flag;
-use super::{ProgressRule, is_in_service};
+use super::{Phase, ProgressRule, Step};
 use crate::context::Context;
 use crate::context::members::Member;
 use crate::context::waits::Wait;
-use crate::election::Election;
 use crate::id::{LeadershipTermId, MemberId};
 
 /// A fault of a link or a disk often shows only while a member leads. So after a member has given
@@ -30,17 +29,16 @@ pub(super) struct Leaderless {
 }
 
 impl Context {
-    pub(super) fn update_rank(&mut self, election: &Election) {
+    pub(crate) fn update_rank(&mut self, phase: &Phase) {
         let (now, candidate_term) = (self.mono(), self.votes.candidate());
         let progress = &mut self.progress;
         if let Some(gave_way) = &mut progress.gave_way {
-            gave_way.is_back |= is_in_service(election);
+            gave_way.is_back |= phase.is_in_service;
         }
-        progress.leaderless = match (election, progress.leaderless) {
-            (Election::Starting | Election::Init, _) => None,
-            (Election::Leader(_) | Election::Follower(_), _) => None,
-            (_, Some(last)) if last.candidate_term == candidate_term => Some(last),
-            (_, last) => {
+        progress.leaderless = match progress.leaderless {
+            _ if phase.step != Step::Leaderless => None,
+            Some(last) if last.candidate_term == candidate_term => Some(last),
+            last => {
                 let since = last.map_or(now, |last| last.since);
                 Some(Leaderless { since, last_ballot_at: now, candidate_term })
             }

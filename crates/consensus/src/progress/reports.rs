@@ -7,18 +7,16 @@ use wire::cluster::progress::{
     ABLE, AWAITS_REPORTS, GAVE_WAY, HAS_SERVED, IN_SERVICE, INCOMPLETE, MemberCondition,
     ProgressReport, StallCause,
 };
-use wire::time::{Nanos, Now};
+use wire::time::Nanos;
 
-use super::is_in_service;
+use super::Phase;
+use super::Step;
 use super::lateness::Work;
 use crate::context::Context;
 use crate::context::leadership::Role;
 use crate::context::members::Member;
 use crate::context::waits::{Wait, is_heartbeat_due};
-use crate::election::{self, Election, older_copy};
 use crate::id::MemberId;
-use crate::machine::Consensus;
-use crate::machine::status::Status;
 
 /// The last report of a member.
 #[derive(Clone, Copy, Debug)]
@@ -47,89 +45,52 @@ pub(super) const fn has_flag(report: &ProgressReport, flag: i32) -> bool {
     report.flags & flag != 0
 }
 
-impl Consensus {
-    /// Handles the report of another member. Counts it as refused if its sender id is not that of
-    /// another member.
-    #[doc(hidden)]
-    pub fn on_progress_report(&mut self, report: &ProgressReport, now: Now) {
-        let (ctx, from) = (&mut self.ctx, MemberId(report.member_id));
-        ctx.now = now;
-        if !ctx.members.is_peer(from) {
-            ctx.counters.refused += 1;
-            return;
-        }
-        let last = ctx.progress.received.insert(from, Received { report: *report, at: now.mono });
-        ctx.progress.is_report_due |= has_flag(report, AWAITS_REPORTS);
-        let election = core::mem::replace(&mut self.election, Election::Halted);
-        self.election = older_copy::on_reminder(election, ctx, report);
+impl Context {
+    /// Keeps the report of another member.
+    pub(crate) fn on_report(&mut self, report: &ProgressReport) {
+        let (from, at) = (MemberId(report.member_id), self.mono());
+        let last = self.progress.received.insert(from, Received { report: *report, at });
+        self.progress.is_report_due |= has_flag(report, AWAITS_REPORTS);
         if last.is_some_and(|last| last.report.redirect_count < report.redirect_count) {
-            let timeout = ctx.wait(Wait::IngressStall);
-            ctx.progress.measures.ingress.on_redirect(timeout);
+            let timeout = self.wait(Wait::IngressStall);
+            self.progress.measures.ingress.on_redirect(timeout);
         }
         if let Some(work) = Work::of(report.stall).filter(|_| has_flag(report, GAVE_WAY)) {
-            ctx.progress.brake.on_gave_way(report.leadership_term_id, work);
-        }
-        // This spares the followers the heartbeat timeout.
-        let has_leader_left = has_flag(report, GAVE_WAY)
-            && report.leadership_term_id == ctx.leadership.term.0
-            && ctx.leadership.leader == Some(from)
-            && matches!(self.election, Election::Follower(_));
-        if has_leader_left && ctx.control.termination.is_none() && ctx.halt.is_none() {
-            self.election = election::restart(ctx);
-        }
-        // And this spares its voters the timeout of the ballot.
-        if has_flag(report, GAVE_WAY)
-            && report.leadership_term_id == ctx.votes.candidate().0
-            && matches!(self.election, Election::FollowerBallot(_))
-        {
-            self.election = election::leave_ballot(ctx);
+            self.progress.brake.on_gave_way(report.leadership_term_id, work);
         }
     }
 
-    /// Calls `send` for each other member, if a report is due. Returns the number of calls. The
-    /// agent sets the cluster id, and may drop a report.
-    ///
-    /// Unlike other messages, reports do not wait for durable records: they promise nothing, and
-    /// the others must learn it if this member's disk hangs.
-    pub fn drain_progress_reports(
+    pub(crate) fn drain_reports(
         &mut self,
         mut send: impl FnMut(MemberId, ProgressReport),
     ) -> usize {
-        let is_due = core::mem::take(&mut self.ctx.progress.is_report_due);
-        let ctx = &self.ctx;
-        let Some((report, _)) = ctx.progress.sent.filter(|_| is_due && !ctx.is_retired()) else {
+        let is_due = core::mem::take(&mut self.progress.is_report_due);
+        let Some((report, _)) = self.progress.sent.filter(|_| is_due && !self.is_retired()) else {
             return 0;
         };
-        for to in ctx.members.receivers() {
-            let counted = ctx.report_of(to).filter(|_| ctx.members.contains(to));
+        for to in self.members.receivers() {
+            let counted = self.report_of(to).filter(|_| self.members.contains(to));
             let is_able = counted.is_some_and(|it| has_flag(it, ABLE));
             let able_count = report.able_count - i32::from(is_able);
-            send(to, ctx.reminders.add_to(ProgressReport { able_count, ..report }, to));
+            send(to, self.reminders.add_to(ProgressReport { able_count, ..report }, to));
         }
-        ctx.members.receivers().count()
+        self.members.receivers().count()
     }
-}
 
-impl Status<'_> {
-    /// What this member knows of the progress of each other member, also of one that joins or
-    /// leaves.
-    pub fn peers_progress(self) -> impl Iterator<Item = PeerProgress> {
-        let ctx = &self.core.ctx;
-        ctx.members.with_guests().filter(|member| member.id != ctx.id()).map(|member| {
-            let report = ctx.report_of(member.id);
+    pub(crate) fn peers_progress(&self) -> impl Iterator<Item = PeerProgress> {
+        self.members.with_guests().filter(|member| member.id != self.id()).map(|member| {
+            let report = self.report_of(member.id);
             let leader = report.map(|report| MemberId(report.leader_member_id));
             PeerProgress {
                 member: member.id,
-                condition: ctx.condition_of(member),
+                condition: self.condition_of(member),
                 leader: leader.filter(|leader| leader.0 >= 0),
                 is_in_service: report.is_some_and(|report| has_flag(report, IN_SERVICE)),
-                reported_at: ctx.progress.received.get(&member.id).map(|last| last.at),
+                reported_at: self.progress.received.get(&member.id).map(|last| last.at),
             }
         })
     }
-}
 
-impl Context {
     /// All members but this one.
     pub(super) fn peers(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.id != self.id())
@@ -207,28 +168,24 @@ impl Context {
         condition(report.stall, has_flag(report, IN_SERVICE), has_flag(report, INCOMPLETE))
     }
 
-    pub(crate) fn own_condition(&self, election: &Election) -> MemberCondition {
+    pub(crate) fn own_condition(&self, phase: &Phase) -> MemberCondition {
         let is_incomplete = self.progress.observation.is_incomplete;
-        condition(
-            self.progress.stall.0,
-            is_in_service(election) && self.is_admitted(),
-            is_incomplete,
-        )
+        condition(self.progress.stall.0, phase.is_in_service && self.is_admitted(), is_incomplete)
     }
 
-    pub(super) fn sound_count(&self, election: &Election) -> usize {
+    pub(super) fn sound_count(&self, phase: &Phase) -> usize {
         let others = self.peers().map(|member| self.condition_of(member));
-        let all = others.chain([self.own_condition(election)]);
+        let all = others.chain([self.own_condition(phase)]);
         all.filter(|&condition| condition == MemberCondition::Sound).count()
     }
 
     /// Makes a report due, if the interval is over or if the others need to know of a change.
-    pub(super) fn prepare_report(&mut self, election: &Election) {
+    pub(crate) fn prepare_report(&mut self, phase: &Phase) {
         let (progress, term) = (&self.progress, self.leadership.term);
-        let is_able = self.is_able(election) && progress.measures.slow_disk_until <= self.mono();
-        let awaits_reports = matches!(election, Election::Starting) && self.awaits_reminders();
+        let is_able = self.is_able(phase) && progress.measures.slow_disk_until <= self.mono();
+        let awaits_reports = phase.step == Step::Starting && self.awaits_reminders();
         let flags = [
-            (IN_SERVICE, is_in_service(election)),
+            (IN_SERVICE, phase.is_in_service),
             (ABLE, is_able),
             (INCOMPLETE, progress.observation.is_incomplete),
             (GAVE_WAY, progress.gave_way.is_some_and(|last| last.term == term)),
@@ -250,7 +207,7 @@ impl Context {
             rank: progress.rank,
             flags: flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum(),
             able_count: count(able_count + usize::from(is_able)),
-            sound_count: count(self.sound_count(election)),
+            sound_count: count(self.sound_count(phase)),
             receiver_incarnation: 0,
             receiver_candidate_term_id: -1,
             receiver_log_term_id: -1,

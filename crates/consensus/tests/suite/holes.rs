@@ -173,7 +173,7 @@ fn a_log_that_damage_has_made_longer_than_the_leaders_forces_an_election_if_a_qu
         };
         let message = NewLeadershipTerm { log_position: Position(leader_end), ..message };
         for _ in 0..60 {
-            bench.core.on_progress_report(&report_of_leader(sound_count), at(bench.ms));
+            bench.core.handle(at(bench.ms), Input::Progress(report_of_leader(sound_count)));
             bench.receive(PeerMessage::NewLeadershipTerm(message));
             bench.tick(1_000);
         }

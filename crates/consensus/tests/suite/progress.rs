@@ -93,10 +93,10 @@ impl Leader {
                 let log_position = self.acknowledged;
                 let service_position = log_position * i64::from(!self.is_follower_service_behind);
                 let report = ProgressReport { log_position, service_position, ..report };
-                self.bench.core.on_progress_report(&report, at(self.bench.ms));
+                self.bench.core.handle(at(self.bench.ms), Input::Progress(report));
             }
             self.bench.tick(0);
-            self.bench.core.observe_progress(&self.own, at(self.bench.ms));
+            self.bench.core.handle(at(self.bench.ms), Input::Observation(&self.own));
             let health = self.bench.core.status().health();
             assert_eq!(self.bench.core.status().is_leading, health.give_way_count == 0);
             (health.give_way_count > 0).then_some((elapsed, health.give_way_cause))
@@ -241,7 +241,7 @@ fn the_third_leader_in_a_row_waits_twice_as_long_unless_it_has_served_promptly()
             ..report(ONE)
         };
         for term in [0, 1] {
-            leader.bench.core.on_progress_report(&gave_way(term), at(leader.bench.ms));
+            leader.bench.core.handle(at(leader.bench.ms), Input::Progress(gave_way(term)));
         }
         assert_eq!(leader.run(prompt_ms), None);
         leader.own.is_out_of_memory = true;
@@ -309,14 +309,14 @@ fn each_further_leader_in_a_row_waits_longer_for_its_followers() {
             for id in [ONE, TWO] {
                 // The questions of a comparison of terms are no progress.
                 bench.receive(canvass(id, -1, 96 * (bench.ms / 50 % 2)));
-                bench.core.on_progress_report(&report(id), at(bench.ms));
+                bench.core.handle(at(bench.ms), Input::Progress(report(id)));
             }
-            bench.core.observe_progress(&Observation::default(), at(bench.ms));
+            bench.core.handle(at(bench.ms), Input::Observation(&Observation::default()));
             bench.core.status().health().give_way_count == count
         });
         assert!(waited.is_some_and(|ms| (limit..=limit + 50).contains(&ms)), "{waited:?}");
         bench.on_archive(ArchiveInput::LogLeft { recorded: Position(0) });
-        bench.core.observe_progress(&Observation::default(), at(bench.ms));
+        bench.core.handle(at(bench.ms), Input::Observation(&Observation::default()));
         bench.ms += 10_000;
     }
 }
@@ -330,16 +330,16 @@ fn a_member_that_wins_while_it_is_stalled_gets_time_to_copy_its_log() {
     own.is_out_of_memory = true;
     for _ in 0..30 {
         bench.ms += 50;
-        bench.core.observe_progress(&own, at(bench.ms));
+        bench.core.handle(at(bench.ms), Input::Observation(&own));
     }
     assert_eq!(bench.core.status().health().stall, StallCause::SharedMemory);
     bench.win_election();
     let waited = (50..10_000).step_by(50).find(|_| {
         bench.ms += 50;
         for id in [ONE, TWO] {
-            bench.core.on_progress_report(&report(id), at(bench.ms));
+            bench.core.handle(at(bench.ms), Input::Progress(report(id)));
         }
-        bench.core.observe_progress(&own, at(bench.ms));
+        bench.core.handle(at(bench.ms), Input::Observation(&own));
         bench.core.status().health().give_way_count == 1
     });
     assert!(waited.is_some_and(|ms| (1_200..=1_300).contains(&ms)), "{waited:?}");
@@ -386,12 +386,13 @@ fn a_leader_that_gave_way_tells_the_others_and_neither_stands_nor_vetoes_at_firs
     let waited = (1..100).find(|_| {
         bench.ms += 50;
         for id in [ONE, TWO] {
-            bench
-                .core
-                .on_progress_report(&ProgressReport { able_count: 2, ..report(id) }, at(bench.ms));
+            bench.core.handle(
+                at(bench.ms),
+                Input::Progress(ProgressReport { able_count: 2, ..report(id) }),
+            );
             bench.receive(canvass(id, 0, 96));
         }
-        bench.core.observe_progress(&own, at(bench.ms));
+        bench.core.handle(at(bench.ms), Input::Observation(&own));
         bench.core.status().election_state != ElectionState::Canvass
     });
     assert!(waited.is_some_and(|steps| (24..30).contains(&steps)), "{waited:?}");
@@ -407,9 +408,9 @@ fn a_stalled_member_stands_aside_for_an_older_log_only_if_the_others_are_a_quoru
         bench.ms += 1_000;
         (1..100).find(|_| {
             bench.ms += 50;
-            bench.core.observe_progress(&own, at(bench.ms));
+            bench.core.handle(at(bench.ms), Input::Observation(&own));
             for &id in heard {
-                bench.core.on_progress_report(&report(id), at(bench.ms));
+                bench.core.handle(at(bench.ms), Input::Progress(report(id)));
             }
             heard.iter().for_each(|&id| drop(bench.receive(canvass(id, 0, 96))));
             bench.core.status().election_state != ElectionState::Canvass
@@ -457,7 +458,7 @@ fn the_first_ballot_after_a_start_does_not_wait_for_an_absent_member_again() {
     let mut bench = member(3, &recovery);
     bench.receive(canvass(ONE, 0, 96));
     (0..2).for_each(|_| bench.tick(1_000));
-    bench.core.observe_progress(&Observation::default(), at(bench.ms));
+    bench.core.handle(at(bench.ms), Input::Observation(&Observation::default()));
     bench.receive(vote(ONE, term(1)));
     bench.tick(1);
     assert_eq!(bench.core.status().election_state, ElectionState::LeaderLogReplication);
@@ -471,7 +472,7 @@ fn a_candidate_skips_the_terms_that_a_voter_has_used_up() {
         introduction.candidate = term(used);
         (0..100).find(|_| {
             bench.introduce(ONE, &introduction);
-            bench.core.on_progress_report(&report(ONE), at(bench.ms));
+            bench.core.handle(at(bench.ms), Input::Progress(report(ONE)));
             for id in [ONE, TWO] {
                 bench.receive(canvass(id, -1, 0));
             }
@@ -498,8 +499,8 @@ fn a_follower_names_its_disk_or_the_link_by_whether_the_log_has_arrived() {
         for _ in 0..30 {
             bench.ms += 50;
             bench.receive(commit(ONE, 0, 96));
-            bench.core.on_progress_report(&leader, at(bench.ms));
-            bench.core.observe_progress(&own, at(bench.ms));
+            bench.core.handle(at(bench.ms), Input::Progress(leader));
+            bench.core.handle(at(bench.ms), Input::Observation(&own));
         }
         assert_eq!(bench.core.status().health().condition, MemberCondition::Stalled(cause));
     }
@@ -512,8 +513,8 @@ fn time_without_log(bench: &mut Bench, committed: i64) -> i64 {
     while bench.core.status().election_state == ElectionState::Closed && bench.ms < start + 5000 {
         bench.tick(50);
         bench.receive(commit(ONE, 0, committed));
-        bench.core.on_progress_report(&leader, at(bench.ms));
-        bench.core.observe_progress(&Observation::default(), at(bench.ms));
+        bench.core.handle(at(bench.ms), Input::Progress(leader));
+        bench.core.handle(at(bench.ms), Input::Observation(&Observation::default()));
     }
     bench.ms - start
 }
@@ -555,12 +556,12 @@ fn a_follower_leaves_only_its_own_leader_when_that_gives_way() {
         ProgressReport { member_id: 2, ..gave_way },
         ProgressReport { leadership_term_id: -1, ..gave_way },
     ] {
-        bench.core.on_progress_report(&other, at(bench.ms));
+        bench.core.handle(at(bench.ms), Input::Progress(other));
         assert_eq!(bench.core.status().leader, Some(ONE));
     }
-    bench.core.on_progress_report(&gave_way, at(bench.ms));
+    bench.core.handle(at(bench.ms), Input::Progress(gave_way));
     assert_eq!(bench.core.status().election_state, ElectionState::Init);
-    bench.core.on_progress_report(&ProgressReport { member_id: 7, ..gave_way }, at(bench.ms));
+    bench.core.handle(at(bench.ms), Input::Progress(ProgressReport { member_id: 7, ..gave_way }));
     assert_eq!(bench.core.status().counters.refused, 1);
 }
 
@@ -569,7 +570,7 @@ fn a_winner_that_cannot_create_its_log_tells_its_voters_who_then_stop_waiting() 
     let mut winner = member(3, &Recovery::empty());
     let won = winner.win_election();
     winner.on_archive(ArchiveInput::Failed);
-    winner.core.observe_progress(&Observation::default(), at(winner.ms));
+    winner.core.handle(at(winner.ms), Input::Observation(&Observation::default()));
     let mut sent = None;
     winner.core.drain_progress_reports(|_, report| sent = Some(report));
     let sent = ProgressReport { member_id: ONE.0, ..sent.unwrap() };
@@ -579,7 +580,7 @@ fn a_winner_that_cannot_create_its_log_tells_its_voters_who_then_stop_waiting() 
     {
         let mut voter = member(3, &Recovery::empty());
         assert_eq!(votes(&voter.receive(request(ONE, ballot, -1, 0))), [true]);
-        voter.core.on_progress_report(&sent, at(voter.ms));
+        voter.core.handle(at(voter.ms), Input::Progress(sent));
         assert_eq!(voter.core.status().election_state, expected);
     }
 }

@@ -1,6 +1,6 @@
 //! Services that take long to load their snapshots, so that their members elect without them.
 
-use consensus::{MemberId, ModuleState};
+use consensus::{Input, MemberId, ModuleState};
 use wire::cluster::progress::{HAS_SERVED, ProgressReport};
 
 use super::World;
@@ -19,11 +19,11 @@ impl World {
         let node = &mut self.nodes[index];
         let Some(core) = node.core.as_mut().filter(|_| self.load_steps_max > 0) else { return };
         let is_loading = core.status().module_state == ModuleState::Init;
-        core.handle(now, consensus::Input::SnapshotOverdue(is_loading));
+        core.handle(now, Input::SnapshotOverdue(is_loading));
         if is_loading {
             let report = crate::progress::report(other);
             let report = ProgressReport { flags: HAS_SERVED, leader_member_id: -1, ..report };
-            core.on_progress_report(&report, now);
+            core.handle(now, Input::Progress(report));
             self.check.totals.steps_recording_only += u64::from(core.status().skips_live_log);
         }
     }
