@@ -115,7 +115,6 @@ mod interface;
 mod log;
 mod machine;
 mod membership;
-mod progress;
 mod read_index;
 pub mod repair;
 mod snapshot;
@@ -127,6 +126,7 @@ pub use clock::agreement::ClockVerdict;
 pub use context::candidacy::Obstacle;
 pub use context::digest::Rename;
 pub use context::leadership::Role;
+pub use context::progress::{Health, PeerProgress, ProgressRule};
 pub use context::{Counters, Halt};
 pub use id::{ClusterSessionId, CorrelationId, LeadershipTermId, MemberId, RecordingId, ServiceId};
 pub use interface::action::{
@@ -160,7 +160,6 @@ pub use membership::identity::{
 };
 pub use membership::new_disk::{DirectoryAction, DirectoryFacts, NewDiskCause};
 pub use membership::{Incarnation, Introduction, KnownMemberships, Membership, PROPOSED_MAX, Seat};
-pub use progress::{Health, PeerProgress, ProgressRule};
 pub use read_index::ReadTicket;
 pub use snapshot::recovery::{Recovery, SnapshotEntry, SnapshotSet, newest_snapshot};
 pub use state::control::{ModuleState, Toggle};

@@ -15,7 +15,6 @@ const ORDERS: &[(&str, &[&str])] = &[
             "read_index",
             "election",
             "context",
-            "progress",
             "storage",
             "state",
             "fingerprints",
@@ -51,10 +50,6 @@ const ORDERS: &[(&str, &[&str])] = &[
     ("typed", &["testing", "derived", "runner", "service", "state", "context", "codec", "data"]),
 ];
 
-/// The one module whose imports, and those of it, may point upwards: it has both a part of the
-/// context and decisions about the election.
-const UNORDERED: (&str, &str) = ("consensus", "progress");
-
 /// A name or a sign of the code, with its line.
 type Token<'a> = (&'a str, usize);
 
@@ -80,18 +75,17 @@ fn check_crate(files: &[File], name: &str, order: &[&str]) -> Vec<Problem> {
         problems.push(Problem::new("ARCHITECTURE.md", 0, format!("lacks the order {shown}")));
     }
     let exports = exports(&root);
-    let is_unordered = |module: &str| (name, module) == UNORDERED;
     for file in files {
         let path = file.path.strip_prefix(&sources).and_then(|it| it.strip_suffix(".rs"));
         let path: Vec<_> = path.unwrap_or_default().split('/').filter(|it| *it != "mod").collect();
         let Some(place) = order.iter().position(|it| Some(it) == path.first()) else { continue };
-        if path.contains(&"tests") || is_unordered(order[place]) {
+        if path.contains(&"tests") {
             continue;
         }
         for (name, line) in names_in_root(&code(&file.text), path.len()) {
             let source = exports.get(name).copied();
             let what = match order.iter().position(|it| *it == source.unwrap_or(name)) {
-                Some(other) if other < place && !is_unordered(order[other]) => order[other],
+                Some(other) if other < place => order[other],
                 None if source.is_none() => "the root of the crate",
                 _ => continue,
             };

@@ -16,6 +16,7 @@ use super::join::{Join, advance_services};
 use super::replay::{Replay, ReplayProgress};
 use super::{Election, ballot, canvass, restart};
 use crate::context::Context;
+use crate::context::progress::ProgressRule;
 use crate::context::waits::{Pace, Wait, is_due, is_heartbeat_due};
 use crate::election::loss;
 use crate::id::{LeadershipTermId, MemberId};
@@ -23,7 +24,6 @@ use crate::interface::action::ArchiveAction;
 use crate::interface::election_state::ElectionState;
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::{AppendPosition, CatchupPosition, PeerMessage};
-use crate::progress::ProgressRule;
 use crate::state::control::ModuleState;
 use older_terms::OlderTerms;
 

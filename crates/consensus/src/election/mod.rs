@@ -24,12 +24,12 @@ use wire::time::Nanos;
 
 use crate::context::digest::DigestWriter;
 use crate::context::leadership::Role;
+use crate::context::progress::{Phase, Step};
 use crate::context::{Context, Halt};
 use crate::id::MemberId;
 use crate::interface::election_state::ElectionState;
 use crate::interface::input::{ArchiveInput, Input};
 use crate::interface::message::PeerMessage;
-use crate::progress::{Phase, Step};
 use ballot::{CandidateBallot, FollowerBallot};
 use canvass::Canvass;
 use follower::Follower;

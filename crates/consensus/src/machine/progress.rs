@@ -1,4 +1,4 @@
-//! Passes observations and reports to [`progress`](crate::progress), and begins the elections that
+//! Passes observations and reports to [`progress`](crate::context::progress), and begins the elections that
 //! follow from them.
 
 use wire::cluster::progress::{GAVE_WAY, ProgressReport};
@@ -6,10 +6,10 @@ use wire::time::Now;
 
 use super::Consensus;
 use super::status::Status;
+use crate::context::progress::{Health, PeerProgress, ProgressRule};
 use crate::election::{self, Election, older_copy};
 use crate::id::MemberId;
 use crate::interface::observation::Observation;
-use crate::progress::{Health, PeerProgress, ProgressRule};
 
 impl Consensus {
     pub(super) fn on_observation(&mut self, observation: &Observation, now: Now) {
