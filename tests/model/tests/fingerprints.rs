@@ -23,7 +23,7 @@ const PANICKING: i64 = 3;
 const NOW: Nanos = Nanos(0);
 
 /// How many more steps of each kind may be taken.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct Bounds {
     commands: u8,
     markers: u8,
@@ -31,14 +31,14 @@ struct Bounds {
     terms: u8,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 enum Logged {
     Term,
     Command,
     Own(Entry),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 struct Member {
     gate: Gate,
     executed: usize,
@@ -109,7 +109,7 @@ impl Member {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 struct World {
     log: Vec<Logged>,
     members: [Member; 3],
@@ -270,7 +270,7 @@ fn search(first: World) -> Result<usize, &'static str> {
             return Err(violation);
         }
         world.successors(|next| {
-            let is_new = known.insert(hasher.hash_one(format!("{next:?}")));
+            let is_new = known.insert(hasher.hash_one(&next));
             open.extend(is_new.then_some(next));
         });
     }

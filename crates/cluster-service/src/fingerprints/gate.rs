@@ -7,7 +7,7 @@ use wire::cluster::rules::{FORMAT, revision_of};
 use wire::position::Position;
 
 /// What a service has computed up to a position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     /// `None` if the service has no state hash.
     pub hash: Option<i64>,
@@ -18,7 +18,7 @@ pub struct State {
 }
 
 /// The service has come to another state than the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Difference {
     /// Up to here the states were the same.
     pub since: Position,
@@ -34,7 +34,7 @@ pub struct Difference {
 ///
 /// The gate is *open* while the output of this service may leave at once. Otherwise output waits
 /// until a fingerprint *confirms* the event that has caused it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub struct Gate {
     build: i64,
     has_hash: bool,

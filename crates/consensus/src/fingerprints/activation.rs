@@ -49,7 +49,7 @@ impl Survey {
 }
 
 /// The part of the delay that has passed, as a leader counts it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Wait {
     pub(super) waited: Nanos,
     /// What the last marker says.

@@ -18,7 +18,7 @@ pub use recorder::{Entry, Intent, Recorder};
 pub use votes::Doubt;
 
 /// A rule of fingerprints. A test switches it off to show what fails without it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FingerprintRule {
     /// A fingerprint is the hash of a quorum, and not that of the leader.
     Quorum,

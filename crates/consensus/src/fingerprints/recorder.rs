@@ -27,7 +27,7 @@ const SPACING_FACTOR: i64 = 20;
 const PATIENCE: Nanos = Nanos::from_secs(5);
 
 /// An entry that is due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Entry {
     /// The timer event that activates fingerprints, or later failures, for a typed service.
     Format,
@@ -53,7 +53,7 @@ pub enum Intent {
 }
 
 /// The last marker of this term.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct Round {
     position: Position,
     began: Nanos,
@@ -67,7 +67,7 @@ struct Round {
 }
 
 /// What a member knows only for the term that it leads.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Hash)]
 struct Term {
     is_active: bool,
     /// The format of the next marker, and that which the services have from the log.
@@ -90,7 +90,7 @@ struct Term {
 }
 
 /// The part of a member that turns votes into entries of the log.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub struct Recorder {
     votes: Votes,
     term: Term,

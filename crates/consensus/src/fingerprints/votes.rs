@@ -26,7 +26,7 @@ pub enum Doubt {
     NoWitness,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct Heard {
     vote: StateVote,
     at: Nanos,
@@ -34,7 +34,7 @@ struct Heard {
     has_caught_up: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(super) struct Votes {
     own_id: MemberId,
     member_count: usize,

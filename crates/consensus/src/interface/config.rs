@@ -316,7 +316,7 @@ impl Config {
 }
 
 /// The options of a member that concern formats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FormatOptions {
     /// For how long all members must have known the newest format before a leader activates it.
     pub delay: Nanos,

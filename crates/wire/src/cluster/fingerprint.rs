@@ -9,6 +9,7 @@ messages! {
     #[non_exhaustive]
     pub enum FingerprintMessage: schema 111 version 17 {
         /// An entry of the log, at which each service hashes its state.
+        #[derive(Hash)]
         Marker = 1900 {
             /// The [format](super::rules::FORMAT) in force.
             format: i32,
@@ -24,6 +25,7 @@ messages! {
             waited_s: i32 = 0,
         }
         /// An entry of the log: the hash that a quorum had at the last marker.
+        #[derive(Hash)]
         Fingerprint = 1901 {
             marker_position: i64,
             hash: i64,
@@ -34,6 +36,7 @@ messages! {
             rules: i32,
         }
         /// From a service to its consensus module, and from there to the other members.
+        #[derive(Hash)]
         StateVote = 1902 {
             /// Where the last marker that the service has read ends; 0 before the first.
             marker_position: i64,
@@ -85,6 +88,7 @@ messages! {
         }
         /// Handlers that have panicked before a marker. A service sends it to its consensus module
         /// before its vote. In the log it precedes the fingerprint, and binds every program.
+        #[derive(Hash)]
         Failed = 1904 {
             /// 0 if a service only asks for a marker.
             marker_position: i64,
@@ -139,7 +143,7 @@ pub const RUNNING_HANDLER_OFFSET: usize = 128;
 pub const INTERRUPTED_HANDLER_OFFSET: usize = 136;
 
 /// Says that a build has answered nothing beyond a position on one member, and from which state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Receipt {
     /// Of the last event that the build has executed.
     pub log_position: i64,
