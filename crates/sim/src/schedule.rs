@@ -28,7 +28,11 @@ impl World {
 
     /// Steps the world for `span`.
     pub fn run_for(&mut self, span: Nanos) {
-        let _ = self.run_until(|_| false, span);
+        let end = self.now + span;
+        let is_over =
+            |it: &mut Self| it.next_pass() == Nanos::MAX && it.next_delivery() == Nanos::MAX;
+        let _ = self.run_until(is_over, span);
+        self.set_now(end.max(self.now));
     }
 
     /// Steps the world until `condition` returns true, for at most `span`. Returns whether the
@@ -180,11 +184,17 @@ impl World {
             let spread = (options.tick_max - options.tick_min).0.max(0).cast_unsigned();
             soonest + Nanos(self.rng.below(spread + 1).cast_signed())
         } else {
-            let network = lock(&self.network).next_due();
-            let background = lock(&self.background).next_due();
-            network.min(background).min(next_pass).max(soonest)
+            self.next_delivery().min(next_pass).max(soonest)
         };
-        self.now = if next == Nanos::MAX { soonest.min(end) } else { next.min(end) };
+        self.set_now(if next == Nanos::MAX { soonest } else { next }.min(end));
+    }
+
+    fn next_delivery(&self) -> Nanos {
+        lock(&self.network).next_due().min(lock(&self.background).next_due())
+    }
+
+    fn set_now(&mut self, now: Nanos) {
+        self.now = now;
         let time = self.now.0.saturating_add(EPOCH_START);
         for host in &self.hosts {
             host.store.faults().set_time(EpochNanos(time));
