@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use cluster_service::managed::Signal;
 use cluster_service::trace::LogEvent;
 use cluster_service::{
     CloseReason, Cluster, ClusterSessionId, ClusteredService, LeadershipTerm, Query, QueryError,
@@ -121,7 +122,11 @@ impl ClusteredService for MemberService {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        self.on_event(cluster, LogEvent::of_timer(timer));
+        self.on_event(cluster, LogEvent::Timer(timer));
+    }
+
+    fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
+        self.on_event(cluster, LogEvent::Signal(signal));
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {

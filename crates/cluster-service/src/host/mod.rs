@@ -491,18 +491,22 @@ impl Host {
     }
 
     fn on_timer(&mut self, timer: TimerId) {
+        self.on_timer_event(timer, |service, cluster| service.on_timer(cluster, timer));
+    }
+
+    fn on_timer_event(
+        &mut self,
+        timer: TimerId,
+        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
+    ) {
         let (position, event_count) = (self.event.position, self.tail.newest());
-        self.call(format_args!("on_timer (timer {})", timer.0), |service, cluster| {
-            service.on_timer(cluster, timer);
-        });
+        self.call(format_args!("on_timer (timer {})", timer.0), call);
         self.note_failed_handlers(event_count);
         self.after_command(position);
     }
 
-    /// The service gets the entry in its encoding: a service on bytes may have a timer with the
-    /// same id, and a wrapper around a typed service passes on only what the trait has.
     fn on_signal(&mut self, signal: Signal) {
-        self.on_timer(TimerId(signal.id()));
+        self.on_timer_event(TimerId(signal.id()), |it, cluster| it.on_signal(cluster, signal));
         match signal {
             Signal::Skipped(at) if self.has_failed() => self.on_missed_skip(at),
             _ => self.report_rules(),

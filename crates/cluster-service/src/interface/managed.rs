@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use runtime::files::Files;
+pub use wire::cluster::rules::Signal;
 use wire::cluster::rules::{
     Choices, LimitState, RANDOM_FORMAT, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport,
     SKIPPED_MAX, SecretReport,

@@ -1,6 +1,7 @@
 //! The trait that users implement: a state machine whose input is the log.
 
 use runtime::{Now, Work};
+use wire::cluster::rules::Signal;
 use wire::cluster::{CloseReason, Role};
 use wire::position::{Position, SessionId};
 
@@ -243,8 +244,15 @@ pub trait ClusteredService: Send {
         None
     }
 
-    /// For typed services.
-    #[doc(hidden)]
+    /// An entry of the log about the versions, skips or limits of a typed service. Override this
+    /// only in a wrapper around `Typed`, and pass the call on.
+    fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
+        // For any other service, the same bytes are a timer of its own.
+        self.on_timer(cluster, TimerId(signal.id()));
+    }
+
+    /// What the container needs of a typed service. Override this only in a wrapper around `Typed`,
+    /// and pass the call on.
     fn as_managed(&mut self) -> Option<&mut dyn crate::interface::managed::Managed> {
         None
     }

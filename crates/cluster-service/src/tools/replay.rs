@@ -282,7 +282,11 @@ impl ClusteredService for RecordedService {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        self.on_event(cluster, LogEvent::of_timer(timer));
+        self.on_event(cluster, LogEvent::Timer(timer));
+    }
+
+    fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
+        self.on_event(cluster, LogEvent::Signal(signal));
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, term: &LeadershipTerm) {

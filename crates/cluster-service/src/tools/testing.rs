@@ -7,6 +7,7 @@ use wire::cluster::service::ToModule;
 use wire::cluster::{CloseReason, Role, TimeUnit};
 use wire::position::Position;
 
+use super::trace::LogEvent;
 use crate::interface::cluster::{Cluster, Egress, Event, Gauges, SendError};
 use crate::interface::message_claim::MessageClaim;
 use crate::interface::requests::Requests;
@@ -173,7 +174,9 @@ impl<S: ClusteredService> TestCluster<S> {
                 continue;
             }
             self.timers.remove(&id);
-            self.append(|service, cluster| service.on_timer(cluster, TimerId(id)));
+            self.append(|service, cluster| {
+                LogEvent::of_timer(TimerId(id)).deliver(service, cluster);
+            });
         }
     }
 

@@ -45,9 +45,8 @@ impl Payload<'_> {
 }
 
 impl LogEvent {
-    /// What a call of `on_timer` with this id stands for.
-    #[must_use]
-    pub fn of_timer(timer: TimerId) -> Self {
+    /// What a timer event of the log with this id stands for.
+    pub(crate) fn of_timer(timer: TimerId) -> Self {
         Signal::of(timer.0).map_or(Self::Timer(timer), Self::Signal)
     }
 
@@ -58,7 +57,7 @@ impl LogEvent {
             Self::Message(session, bytes) => service.on_session_message(cluster, *session, bytes),
             Self::SessionClose(id, reason) => service.on_session_close(cluster, *id, *reason),
             Self::Timer(timer) => service.on_timer(cluster, *timer),
-            Self::Signal(signal) => service.on_timer(cluster, TimerId(signal.id())),
+            Self::Signal(signal) => service.on_signal(cluster, *signal),
             Self::NewTerm(term) => service.on_new_leadership_term(cluster, term),
         }
     }

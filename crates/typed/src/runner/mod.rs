@@ -156,10 +156,11 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        match Signal::of(timer.0) {
-            Some(signal) => self.runner.on_signal(cluster, signal),
-            None => self.runner.on_timer(cluster, timer),
-        }
+        self.runner.on_timer(cluster, timer);
+    }
+
+    fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
+        self.runner.on_signal(cluster, signal);
     }
 
     fn on_new_leadership_term(&mut self, cluster: &mut Cluster<'_>, _: &LeadershipTerm) {

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use cluster_service::library::set_counter;
 use cluster_service::{Cluster, TimerId};
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{Alarm, FAILED_TIMERS as REQUEST};
+use wire::cluster::rules::{Alarm, FAILED_TIMERS as REQUEST, Signal};
 use wire::counters::table::service::FAILED_TIMERS;
 
 use super::transaction::Handler;
@@ -51,6 +51,9 @@ impl Runner {
         match Alarm::of(timer.0).filter(|_| self.head.rules > 0) {
             Some(Alarm::First) => self.on_alarm(cluster),
             Some(Alarm::More(_)) => self.fire_due(cluster),
+            None if Signal::of(timer.0).is_some() => {
+                return cluster.fail("a wrapper around `Typed` has to pass on `on_signal`");
+            }
             None => return,
         }
         self.set_alarm(cluster);

@@ -309,3 +309,30 @@ fn many_due_timers_need_few_round_trips_once_the_format_is_active() {
 fn a_panic_ends_the_member_until_the_format_is_active() {
     Member::new(4).execute(&[(PANIC, 0)]);
 }
+
+#[test]
+fn a_wrapper_that_passes_on_a_signal_as_a_timer_fails() {
+    use cluster_service::{Cluster, ClusterSessionId, SnapshotWriter, Step, TimerId};
+
+    struct Wrapper(Typed<Store>);
+    impl cluster_service::ClusteredService for Wrapper {
+        fn on_snapshot(&mut self, _: &mut Cluster<'_>, _: &[u8]) {}
+        fn on_session_message(
+            &mut self,
+            _: &mut Cluster<'_>,
+            _: Option<ClusterSessionId>,
+            _: &[u8],
+        ) {
+        }
+        fn take_snapshot(&mut self, _: &mut Cluster<'_>, _: &mut SnapshotWriter<'_>) -> Step {
+            Step::Done
+        }
+        fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
+            self.0.on_timer(cluster, timer);
+        }
+    }
+    let mut cluster = TestCluster::new(Wrapper(Typed::default()));
+    cluster.timers.insert(Signal::Begin(1).id(), 0);
+    cluster.fire_timers();
+    assert!(cluster.failure.unwrap().contains("has to pass on `on_signal`"));
+}

@@ -504,10 +504,11 @@ impl ClusteredService for HashChainService {
         Some(self.program.as_mut()?)
     }
 
+    fn on_signal(&mut self, _: &mut Cluster<'_>, signal: Signal) {
+        self.program.iter_mut().for_each(|it| lock(&self.oracle).on_signal(it, signal));
+    }
+
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        if let Some(signal) = Signal::of(timer.0) {
-            return self.program.iter_mut().for_each(|it| lock(&self.oracle).on_signal(it, signal));
-        }
         let (id, time) = (timer.0, cluster.time());
         let deadline = self.state.timers.get(&id).copied();
         let was_set = deadline.is_some_and(|deadline| deadline <= time);

@@ -167,10 +167,16 @@ impl ClusteredService for ShopService {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        let is_switch = matches!(Signal::of(timer.0), Some(Signal::Switch(_)));
-        let before = is_switch.then(|| self.mark());
         PROGRAM.set(self.program.clone());
         self.typed.on_timer(cluster, timer);
+        self.report();
+    }
+
+    fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
+        let is_switch = matches!(signal, Signal::Switch(_) | Signal::SwitchWith(..));
+        let before = is_switch.then(|| self.mark());
+        PROGRAM.set(self.program.clone());
+        self.typed.on_signal(cluster, signal);
         if let Some(before) = before {
             let after = self.mark();
             lock(&self.oracle).on_shop_switched(self.node, before, after);
