@@ -124,16 +124,14 @@ pub(crate) enum Answer {
     PieceOutcome(PieceOutcome),
 }
 
-/// The type of an answer. This crate implements it for the answers to all requests; other crates
-/// should not implement it.
+/// The type of an answer. This crate implements it for the answers to all requests.
 pub trait FromAnswer: Sized {
     /// Converts an answer; `None` if it has another type.
-    #[doc(hidden)]
     fn from_answer(answer: AnswerValue) -> Option<Self>;
 }
 
-/// Hides the private type of an answer, since [`FromAnswer`] is public.
-#[doc(hidden)]
+/// An answer of any type. Other crates cannot name it, so they cannot implement [`FromAnswer`].
+#[expect(unnameable_types)]
 pub struct AnswerValue(pub(crate) Answer);
 
 impl AnswerValue {

@@ -33,8 +33,6 @@ mod replay_merge;
 mod requests;
 mod response_replay;
 
-#[doc(hidden)]
-pub use answer::AnswerValue;
 pub use answer::{FromAnswer, Recording, RecordingSubscription, ReplaySession, Request};
 pub use archive_client::ArchiveClient;
 pub use config::Config;

@@ -3,7 +3,7 @@
 use consensus::fingerprints::FingerprintRule;
 use consensus::repair::RepairRule;
 use consensus::storage::{StorageRule, StorageRules};
-use consensus::{Consensus, ProgressRule};
+use consensus::{Consensus, ProgressRule, Rules};
 
 /// The name of each bug, and the rule that it switches off.
 const BUGS: [(&str, ProgressRule); 6] = [
@@ -37,6 +37,20 @@ const REPAIR_BUGS: [(&str, RepairRule); 3] = [
 pub(crate) fn storage_rules() -> StorageRules {
     let bug = STORAGE_BUGS.into_iter().find(|(name, _)| runtime::point::is_bug_injected(name));
     bug.map_or_else(StorageRules::default, |(_, rule)| StorageRules::without(rule))
+}
+
+/// All rules, unless a simulation test has injected a bug.
+pub(crate) fn core_rules() -> Rules {
+    let (mut rules, holds) = (Rules::default(), |bug| !runtime::point::is_bug_injected(bug));
+    rules.vote_saved = holds("vote-not-saved");
+    rules.commit_within_recorded = holds("commit-beyond-recorded");
+    rules.purge_within_quorum = holds("purge-without-quorum");
+    rules.copy_has_own_recording_ids = holds("copy-with-foreign-ids");
+    rules.drain_before_hand_over = holds("hand-over-undrained");
+    rules.confirm_leadership_for_reads = holds("read-unconfirmed");
+    rules.l4_step_down = holds("leads-without-quorum");
+    rules.majority_of_known_memberships = holds("ballot-without-old-majority");
+    rules.in_force()
 }
 
 /// Does nothing without the feature `points` of `runtime`.

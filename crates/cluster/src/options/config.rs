@@ -237,15 +237,8 @@ pub struct Config {
     pub other_archives_stream: Option<StreamId>,
     /// Whether new members must be on loopback, because the node has no key and no `encryption`.
     pub is_loopback_only: bool,
-    #[doc(hidden)]
+    /// Takes the commands of remote operators. The node sets it when it starts.
     pub operator_desk: Option<crate::OperatorDesk>,
-    /// For tests only: which rules of docs/internals/election.md are switched on.
-    #[doc(hidden)]
-    pub rules: consensus::Rules,
-    /// For tests only: if true, a member that fetches a snapshot from another member writes only
-    /// the leadership term of that snapshot to recording.log, and leaves out the earlier terms.
-    #[doc(hidden)]
-    pub joins_without_older_terms: bool,
 }
 
 impl Default for Config {
@@ -263,8 +256,6 @@ impl Default for Config {
             operator_desk: None,
             is_log_synced: false,
             other_archives_stream: None,
-            rules: consensus::Rules::default(),
-            joins_without_older_terms: false,
         }
     }
 }
@@ -444,7 +435,7 @@ impl Config {
         config.timeouts = self.timeouts.check()?;
         config.time_unit = self.time_unit;
         config.app_version = self.app_version.0;
-        config.rules = self.rules.in_force();
+        config.rules = crate::member::injected_bugs::core_rules();
         config.ingress_endpoints = members::ingress_endpoints(members);
         config.log_term_length = configured.unwrap_or(config.log_term_length);
         Ok(config)

@@ -1,7 +1,5 @@
 //! Bugs that a run can inject without a new build, to show that the test finds them.
 
-use consensus::Rules;
-
 use super::named::named;
 
 named! {
@@ -115,25 +113,5 @@ named! {
         OldListAfterRestart: "old-list-after-restart",
         /// A candidate needs only a majority of the members that it proposes.
         BallotWithoutOldMajority: "ballot-without-old-majority",
-    }
-}
-
-impl InjectedBug {
-    /// The rules of the consensus core with this bug. The other bugs are switched on by
-    /// `Plan::joins_without_older_terms`, or by their name: see [`runtime::point::inject_bug`].
-    pub(super) fn rules(self) -> Rules {
-        let mut rules = Rules::default();
-        match self {
-            Self::VoteNotSaved => rules.vote_saved = false,
-            Self::CommitBeyondRecorded => rules.commit_within_recorded = false,
-            Self::PurgeWithoutQuorum => rules.purge_within_quorum = false,
-            Self::CopyWithForeignIds => rules.copy_has_own_recording_ids = false,
-            Self::HandOverUndrained => rules.drain_before_hand_over = false,
-            Self::ReadUnconfirmed => rules.confirm_leadership_for_reads = false,
-            Self::LeadsWithoutQuorum => rules.l4_step_down = false,
-            Self::BallotWithoutOldMajority => rules.majority_of_known_memberships = false,
-            _ => {}
-        }
-        rules
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use archive::checksum::Checksum;
 use cluster::{ConsensusModule, cluster_backup};
 use cluster_service::{ClusteredService, Container};
-use consensus::{Counters, ElectionState, ModuleState, Rules};
+use consensus::{Counters, ElectionState, ModuleState};
 use memory::buffer::AtomicBuffer;
 use memory::error_log::read_errors;
 use node::{Config, EchoService, Members, NodeAgents, Settings, Threads};
@@ -158,20 +158,19 @@ fn observer(
 /// second service runs beside the node, as a service in another process does.
 ///
 /// The consensus module copies its state into `view` after each pass. The services report to
-/// `oracle`. An injected bug switches off one of the `rules`.
+/// `oracle`.
 ///
 /// # Errors
 /// Which part of the member refused to start, and why.
 pub(super) fn launch(
     plan: &Plan,
     member: usize,
-    (rules, threads): (Rules, Threads),
+    threads: Threads,
     (view, oracle): (Arc<Mutex<CoreView>>, Arc<Mutex<Oracle>>),
     ports: &Ports,
     now: Now,
 ) -> Result<Vec<Box<dyn Agent>>, String> {
     let mut config = node_config(plan, member, ports)?;
-    config.cluster.rules = rules;
     // During a pause of the whole process, the clock of a node advances by at most this time.
     let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
     let beside_node: Vec<_> = config.services.drain(1..plan.services).collect();
@@ -416,7 +415,6 @@ fn config_for(
     module.member.error_buffer_length = 64 << 10;
     module.member.wal = plan.has_wal();
     module.member.joins_from_snapshot = plan.joins;
-    module.joins_without_older_terms = plan.joins_without_older_terms;
     module.channels.log_channel = plan.log_channel(member);
     module.limits.max_sessions = 64;
     module.channels.has_elastic_clients = true;

@@ -109,8 +109,6 @@ pub struct Plan {
     /// Whether a member joins from a snapshot if the leader has purged a part of the log that the
     /// member needs.
     pub(super) joins: bool,
-    /// The injected bug [`JoinWithoutOlderTerms`](super::InjectedBug::JoinWithoutOlderTerms).
-    pub(super) joins_without_older_terms: bool,
     /// Number of services of a member, without the shop: 1 or 2.
     pub(super) services: usize,
     /// The members that do not use the usual log channel, each with its channel.
@@ -181,7 +179,6 @@ impl Plan {
             snapshots: SnapshotConfig::default(),
             failpoints,
             joins: false,
-            joins_without_older_terms: false,
             services: 1,
             log_channel_overrides: Vec::new(),
             log_term_length: TERM_LENGTH,

@@ -218,7 +218,7 @@ impl SimulationRun {
         let plan = self.members[member].options.as_ref().unwrap_or(&self.plan);
         let view = self.checker.on_starting(member, plan.listed_member_count());
         lock(&self.oracle).install_program(member, plan.listed_member_count());
-        let (shared, rules) = ((view, Arc::clone(&self.oracle)), self.rules);
+        let shared = (view, Arc::clone(&self.oracle));
         let start_number = self.members[member].start_count;
         // The label seeds this choice. Rewording it would change the run of every seed.
         let label = format!("life {start_number} of member {member}");
@@ -227,7 +227,7 @@ impl SimulationRun {
         let threads = plan.threads.unwrap_or(threads);
         let mut refusal = None;
         let id = self.world.spawn(host, |ports| {
-            match node::launch(plan, member, (rules, threads), shared, ports, now) {
+            match node::launch(plan, member, threads, shared, ports, now) {
                 Ok(agents) => agents,
                 Err(error) => {
                     refusal = Some(error);

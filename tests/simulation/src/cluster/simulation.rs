@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use consensus::{Rules, Toggle};
+use consensus::Toggle;
 use runtime::Nanos;
 use runtime::point;
 use runtime::random::Rng;
@@ -52,8 +52,6 @@ const CONTROL_TOGGLE: CounterTypeId = CounterTypeId(202);
 
 /// State of one run.
 pub(super) struct SimulationRun {
-    /// The rules of the consensus core. An injected bug switches off one of them.
-    pub(super) rules: Rules,
     pub(super) world: World,
     pub(super) scenario: Scenario,
     /// The present settings. They begin as those of the scenario; faults change the list of
@@ -143,9 +141,7 @@ impl Drop for SimulationRun {
 
 impl SimulationRun {
     pub(super) fn new(scenario: &Scenario, bug: InjectedBug) -> Result<Self, Failure> {
-        let joins_without_older_terms = bug == InjectedBug::JoinWithoutOlderTerms;
-        let (seed, plan) =
-            (scenario.seed, Plan { joins_without_older_terms, ..scenario.plan.clone() });
+        let (seed, plan) = (scenario.seed, scenario.plan.clone());
         let mut world = plan.pace.new_world(seed);
         let mut rng = world.rng("begin");
         let hosts: Vec<_> = (0..plan.members + plan.client_hosts)
@@ -174,7 +170,6 @@ impl SimulationRun {
         let checker =
             MemberChecker::new(Arc::clone(&oracle), Arc::clone(&votes), plan.quorum(), disk_ports);
         let mut simulation = Self {
-            rules: bug.rules(),
             checker,
             clients: clients.collect(),
             scenario: scenario.clone(),

@@ -80,7 +80,7 @@ pub(crate) fn install(
             }
             InstallStep::ReplaceLog => {
                 let older_terms = fetched.terms.len().saturating_sub(1);
-                let is_bug = consensus::Rules::ARE_SWITCHABLE && config.joins_without_older_terms;
+                let is_bug = runtime::point::is_bug_injected("join-without-older-terms");
                 let skipped = if is_bug { older_terms } else { 0 };
                 let (terms, time) = (&fetched.terms[skipped..], now.epoch_millis());
                 let snapshots = &fetched.snapshots;
