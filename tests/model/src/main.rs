@@ -75,7 +75,7 @@ struct Arguments {
     #[arg(conflicts_with_all = ["corruptions", "damages", "lost_disks"])]
     lists: Option<Lists>,
     /// Maximum number of times that a part of a recording becomes corrupt, and is truncated.
-    #[arg(long, alias = "rots", default_value_t = 0)]
+    #[arg(long, default_value_t = 0)]
     corruptions: u32,
     /// Maximum number of starts from an older copy of a directory, which the others notice.
     #[arg(long, default_value_t = 0, conflicts_with_all = ["fork", "purges", "installs"])]
@@ -101,7 +101,7 @@ struct Arguments {
     lower_commits: bool,
     /// Check that members with equal digests react alike to each event. Keeps up to this many
     /// members for each digest.
-    #[arg(long, alias = "twins", value_name = "COUNT", default_value_t = 0)]
+    #[arg(long, value_name = "COUNT", default_value_t = 0)]
     check_digests: usize,
     /// Take this many random walks instead of a search.
     #[arg(long, default_value_t = 0)]
@@ -127,7 +127,7 @@ struct Arguments {
     gigabytes: usize,
     /// Mutation test: switch off one rule at a time, and fail if the check does not notice. Leaves
     /// out some rules: see docs/internals/model-check.md.
-    #[arg(long, alias = "teeth")]
+    #[arg(long)]
     mutations: bool,
     /// Stop at this many states.
     #[arg(long, default_value_t = 150_000_000)]

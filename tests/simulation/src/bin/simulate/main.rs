@@ -33,7 +33,7 @@ enum SimulationTest {
         #[command(flatten)]
         seeds: Seeds,
         /// Inject this bug, and pass only if the test finds it.
-        #[arg(long, alias = "plant", value_enum, value_name = "BUG")]
+        #[arg(long, value_enum, value_name = "BUG")]
         inject: Option<TransportBug>,
     },
     /// Clusters and clients: no acknowledged message is lost, and none is executed twice.
@@ -62,7 +62,7 @@ struct ClusterTest {
     scenario: Option<scenarios::ScenarioFile>,
     /// Inject this bug, and pass only if the test finds it. xtask/bugs.md lists the
     /// bugs.
-    #[arg(long, alias = "plant", value_name = "BUG", value_parser = parse_bug)]
+    #[arg(long, value_name = "BUG", value_parser = parse_bug)]
     inject: Option<cluster::InjectedBug>,
     /// Report only violations of this invariant, such as I-9.
     #[arg(long, value_name = "INVARIANT")]
@@ -105,7 +105,7 @@ struct Seeds {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
     /// The first seed, 1 by default.
-    #[arg(long, alias = "first")]
+    #[arg(long)]
     seed: Option<u64>,
     /// Print a hash of all events of each seed, to compare two runs.
     #[arg(long)]
@@ -284,12 +284,5 @@ mod tests {
         }
         let text = error("power-cut").unwrap();
         assert!(text.contains("expected one of replace-disk, message-lengths, "), "{text}");
-    }
-
-    #[test]
-    fn earlier_names_of_options_still_work() {
-        let test = cluster_test("--first 7 --plant vote-not-saved");
-        assert_eq!(test.seeds.seed, Some(7));
-        assert_eq!(test.inject, Some(cluster::InjectedBug::VoteNotSaved));
     }
 }
