@@ -2,6 +2,7 @@
 //! their data first.
 
 use std::error::Error;
+use std::fmt::Write;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
@@ -17,7 +18,7 @@ use coracle::{Node, NodeConfiguration, NodeOptions};
 use service::Ledger;
 
 const CHOICE: &str = "
-The old data does not fit this program. Nothing is lost. Choose one:
+If the old data does not fit this program, nothing is lost. Choose one:
 
   keep the data            undo the edit
   keep data and edit       raise RULES in src/service.rs. If the last good run did not end by
@@ -26,11 +27,7 @@ The old data does not fit this program. Nothing is lost. Choose one:
 
 fn main() -> ExitCode {
     let Err(error) = run() else { return ExitCode::SUCCESS };
-    let error = error.to_string();
     eprintln!("\n{error}");
-    if error.starts_with("service") && !error.contains("panicked") {
-        eprintln!("{CHOICE}");
-    }
     ExitCode::FAILURE
 }
 
@@ -45,6 +42,7 @@ fn run() -> Result<(), Box<dyn Error>> {
         [flag] if flag == "--fresh" => delete_data(&members)?,
         _ => return Err("expected no argument, or --fresh".into()),
     }
+    let choice = if Path::new("data").exists() { CHOICE } else { "" };
     let stop = signal::termination()?;
     let launch = |member: NodeConfiguration| member.launch(vec![Box::<Typed<Ledger>>::default()]);
     let nodes = members.into_iter().map(launch).collect::<Result<Vec<_>, _>>()?;
@@ -54,12 +52,13 @@ fn run() -> Result<(), Box<dyn Error>> {
     if !has_one_ended() && !shut_down(&nodes) {
         eprintln!("The members end without a snapshot.");
     }
-    // The failure of a service explains those of the other parts.
-    let errors = nodes.into_iter().filter_map(|node| match node.close() {
-        Err(Halt::Failed(cause)) => Some(cause),
-        _ => None,
-    });
-    errors.min_by_key(|text| !text.starts_with("service")).map_or(Ok(()), |text| Err(text.into()))
+    let mut causes = String::new();
+    for (member, node) in nodes.into_iter().enumerate() {
+        if let Err(Halt::Failed(cause)) = node.close() {
+            writeln!(causes, "member {member}: {cause}")?;
+        }
+    }
+    if causes.is_empty() { Ok(()) } else { Err((causes + choice).into()) }
 }
 
 /// Does what `coracle shutdown` does. A program with other `RULES` can start from that snapshot.
