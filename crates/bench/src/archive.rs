@@ -36,8 +36,7 @@ const COUNT: u32 = 1 << 20;
 /// messages the client records or replays in a second.
 fn measure(runner: &mut Runner<'_>, role: &str, role_options: &Options) -> Result<Run, Failure> {
     let directory = ("dir", runner.memory_directory().join("aeron").display().to_string());
-    // Another benchmark on this machine is unlikely to use this port.
-    let control_port = 20_000 + std::process::id() % 5000 * 2;
+    let control_port = crate::ports::first();
     let idle = ("idle", "yield".to_string());
     let segments = runner.disk_directory().join("archive").display().to_string();
     let archive = [

@@ -250,11 +250,8 @@ fn tuned_driver() -> OptionList {
     .to_vec()
 }
 
-/// A port that another benchmark on this machine is unlikely to use: the process id selects one of
-/// 300 ranges of 40 ports. All these ports are below 32768, where Linux's range of ephemeral ports
-/// begins.
 fn port(member: u32, index: u32) -> u32 {
-    20_000 + std::process::id() % 300 * 40 + member * PORTS_PER_MEMBER + index
+    crate::ports::first() + member * PORTS_PER_MEMBER + index
 }
 
 fn endpoint(member: u32, index: u32) -> String {

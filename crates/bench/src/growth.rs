@@ -18,7 +18,7 @@ pub(crate) const CASES: [Case; 3] = [
         topology: PUBLICATIONS_TOPOLOGY,
         columns: COLUMNS,
         measure: |runner| {
-            let port = port();
+            let port = crate::ports::first();
             publications(runner, &format!("aeron:udp?endpoint=127.0.0.1:{port}|term-length=64k"))
         },
     },
@@ -43,12 +43,6 @@ const COLUMNS: &[Column] = &[
     Column { name: "last us", better: Better::Less },
 ];
 
-/// A port that another benchmark on this machine is unlikely to use. The port is even, so that it
-/// is never the second port of `coracle bench udp`, which is odd.
-fn port() -> u32 {
-    20_000 + std::process::id() % 5000 * 2
-}
-
 fn publications(runner: &mut Runner<'_>, channel: &str) -> Result<Run, Failure> {
     let driver_options = [
         ("dir", runner.memory_directory().join("aeron").display().to_string()),
@@ -65,7 +59,10 @@ fn recordings(runner: &mut Runner<'_>) -> Result<Run, Failure> {
         ("dir", runner.memory_directory().join("aeron").display().to_string()),
         ("idle", "yield".to_string()),
         ("aeron.archive.dir", runner.disk_directory().join("archive").display().to_string()),
-        ("aeron.archive.control.channel", format!("aeron:udp?endpoint=127.0.0.1:{}", port())),
+        (
+            "aeron.archive.control.channel",
+            format!("aeron:udp?endpoint=127.0.0.1:{}", crate::ports::first()),
+        ),
         ("aeron.archive.replication.channel", "aeron:udp?endpoint=127.0.0.1:0".to_string()),
         ("aeron.archive.recording.events.enabled", "false".to_string()),
         ("aeron.archive.segment.file.length", "64k".to_string()),

@@ -19,6 +19,7 @@ mod ipc;
 mod latency;
 mod memory;
 mod pairs;
+mod ports;
 mod rates;
 mod report;
 mod roles;

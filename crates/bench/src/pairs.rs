@@ -330,8 +330,7 @@ impl<'a> Runner<'a> {
     pub(crate) fn start_nodes(&mut self, flags: &Options) -> Result<Nodes, Failure> {
         let count = self.config.shape.members;
         let hosts = vec!["127.0.0.1"; count as usize].join(",");
-        // Seven members need 700 ports. All are below Linux's range of ephemeral ports.
-        let base_port = (20_000 + std::process::id() % 18 * 700).to_string();
+        let base_port = crate::ports::first().to_string();
         let mut members = Vec::new();
         for member in 0..count {
             let path = |it: PathBuf| it.join(format!("node{member}")).display().to_string();

@@ -47,10 +47,9 @@ fn start_drivers(runner: &mut Runner<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The channel to the receiver's driver (`index` 0), or the channel back (`index` 1). The process
-/// id selects the ports, so that two benchmarks on one machine are unlikely to use the same ones.
+/// The channel to the receiver's driver (`index` 0), or the channel back (`index` 1).
 fn channel(index: u32) -> String {
-    format!("aeron:udp?endpoint=127.0.0.1:{}", 20_000 + std::process::id() % 5000 * 2 + index)
+    format!("aeron:udp?endpoint=127.0.0.1:{}", crate::ports::first() + index)
 }
 
 /// Options of a client for messages of `length` bytes. `driver` is the directory of its driver.
