@@ -407,9 +407,10 @@ impl Host {
             }
             Log::TimerEvent(event) => {
                 self.event.time = event.timestamp;
-                match Signal::of(event.correlation_id) {
+                let timer = TimerId(event.correlation_id);
+                match Signal::of(timer.0) {
                     Some(signal) => self.on_signal(signal),
-                    None => self.on_timer(TimerId(event.correlation_id)),
+                    None => self.on_timer(timer, |it, cluster| it.on_timer(cluster, timer)),
                 }
             }
             Log::SessionOpenEvent(event) => self.on_session_open(&event, handle)?,
@@ -490,11 +491,7 @@ impl Host {
         }
     }
 
-    fn on_timer(&mut self, timer: TimerId) {
-        self.on_timer_event(timer, |service, cluster| service.on_timer(cluster, timer));
-    }
-
-    fn on_timer_event(
+    fn on_timer(
         &mut self,
         timer: TimerId,
         call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
@@ -506,7 +503,7 @@ impl Host {
     }
 
     fn on_signal(&mut self, signal: Signal) {
-        self.on_timer_event(TimerId(signal.id()), |it, cluster| it.on_signal(cluster, signal));
+        self.on_timer(TimerId(signal.id()), |it, cluster| it.on_signal(cluster, signal));
         match signal {
             Signal::Skipped(at) if self.has_failed() => self.on_missed_skip(at),
             _ => self.report_rules(),

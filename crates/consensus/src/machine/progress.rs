@@ -1,5 +1,5 @@
-//! Passes observations and reports to [`progress`](crate::context::progress), and begins the elections that
-//! follow from them.
+//! Passes observations and reports to [`progress`](crate::context::progress), and begins the
+//! elections that follow from them.
 
 use wire::cluster::progress::{GAVE_WAY, ProgressReport};
 use wire::time::Now;
