@@ -244,15 +244,14 @@ pub trait ClusteredService: Send {
         None
     }
 
-    /// An entry of the log about the versions, skips or limits of a typed service. Override this
-    /// only in a wrapper around `Typed`, and pass the call on.
+    /// An entry of the log about the versions, skips or limits of a typed service. Only `Typed`
+    /// overrides this.
     fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
         // For any other service, the same bytes are a timer of its own.
         self.on_timer(cluster, TimerId(signal.id()));
     }
 
-    /// What the container needs of a typed service. Override this only in a wrapper around `Typed`,
-    /// and pass the call on.
+    /// What the container needs of a typed service. Only `Typed` overrides this.
     fn as_managed(&mut self) -> Option<&mut dyn crate::interface::managed::Managed> {
         None
     }

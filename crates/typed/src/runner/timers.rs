@@ -52,7 +52,7 @@ impl Runner {
             Some(Alarm::First) => self.on_alarm(cluster),
             Some(Alarm::More(_)) => self.fire_due(cluster),
             None if Signal::of(timer.0).is_some() => {
-                return cluster.fail("a wrapper around `Typed` has to pass on `on_signal`");
+                return cluster.fail("another service wraps `Typed`: give it to the node itself");
             }
             None => return,
         }

@@ -334,5 +334,5 @@ fn a_wrapper_that_passes_on_a_signal_as_a_timer_fails() {
     let mut cluster = TestCluster::new(Wrapper(Typed::default()));
     cluster.timers.insert(Signal::Begin(1).id(), 0);
     cluster.fire_timers();
-    assert!(cluster.failure.unwrap().contains("has to pass on `on_signal`"));
+    assert!(cluster.failure.unwrap().contains("another service wraps `Typed`"));
 }

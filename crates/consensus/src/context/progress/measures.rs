@@ -5,10 +5,9 @@ use alloc::collections::BTreeMap;
 use wire::position::Position;
 use wire::time::{EpochNanos, Nanos};
 
-use super::Phase;
-use super::Step;
 use super::lag::{Ingress, Lag, Standstill};
 use super::lateness::Work;
+use super::{Phase, Step};
 use crate::context::Context;
 use crate::context::waits::Wait;
 use crate::id::{LeadershipTermId, MemberId};

@@ -9,9 +9,8 @@ use wire::cluster::progress::{
 };
 use wire::time::Nanos;
 
-use super::Phase;
-use super::Step;
 use super::lateness::Work;
+use super::{Phase, Step};
 use crate::context::Context;
 use crate::context::leadership::Role;
 use crate::context::members::Member;
