@@ -40,7 +40,8 @@ const TURN: Nanos = Nanos::from_millis(5);
 const REASON_LENGTH_MAX: usize = 1_024;
 
 /// Room for the notices that a call begins and has returned, also around the end of a term. If the
-/// second found no memory, the query would count as running, and clients would blame it.
+/// second found no memory or met back pressure, the query would count as running, and clients would
+/// blame it if the service hung in its next event.
 const NOTICES_LENGTH: usize = 512;
 
 /// While this many bytes of answers wait for a fingerprint, no further query is read.
@@ -232,8 +233,9 @@ impl Desk {
                 return Some((AnswerStatus::Unavailable, Nanos(0)));
             }
             encode_into(&begun(host, request, now.0), &mut self.answer);
-            (client::reserve_pages(answers, NOTICES_LENGTH) && flush(answers, &mut self.answer))
-                .then_some(())?;
+            let has_room = answers.available_window() >= NOTICES_LENGTH as i64
+                && client::reserve_pages(answers, NOTICES_LENGTH);
+            (has_room && flush(answers, &mut self.answer)).then_some(())?;
             self.end_notice = Some(begun(host, request, 0));
         }
         let length_max = answers.message_length_max() - ANSWER_HEADER_LENGTH;

@@ -20,7 +20,7 @@ use super::{Failure, RECOVERY_TIME_MAX};
 use crate::lock;
 
 /// Longer than any run.
-const FOREVER: Nanos = Nanos::from_secs(3_600);
+pub(super) const FOREVER: Nanos = Nanos::from_secs(3_600);
 /// The time that the event of [`FaultKind::LongStep`] takes.
 const LONG_STEP: Nanos = Nanos::from_secs(20);
 /// When the other faults end in a run with lasting faults, in milliseconds. Such a run then costs

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use node::{Node, Relief};
 use runtime::{Agent, Halt, Nanos, Now, Work};
 
+use super::lasting_faults::FOREVER;
 use super::oracle::Oracle;
 use crate::lock;
 
@@ -54,6 +55,11 @@ impl ServiceTimes {
     pub(super) fn occupy(&mut self, member: usize, now: Nanos, span: Nanos) {
         let until = self.busy_until.entry(member).or_default();
         *until = now.max(*until) + span;
+    }
+
+    /// Whether a member's service is in a call that outlasts each run.
+    pub(super) fn is_hung(&self, member: usize, now: Nanos) -> bool {
+        self.busy_until.get(&member).is_some_and(|until| *until - now >= FOREVER)
     }
 
     /// Makes a member's service return now.

@@ -43,6 +43,9 @@ pub(super) struct Queries {
     /// The tenths of a second that the next query to all members takes.
     next_slow: Option<u8>,
     slow_until: Nanos,
+    /// A query has run in the pass in which its service hung. The simulation lets time pass only
+    /// between passes, so for clients the service hangs in that query.
+    has_hung: bool,
 }
 
 /// The first byte of a slow query. The second has its tenths of a second.
@@ -179,7 +182,8 @@ impl Reader {
             }
             (Some(_), Err(QueryFailure::Timeout { .. })) => {}
             (Some(_), Err(QueryFailure::Refused { reason }))
-                if reason.ends_with(FATAL) && self.slow.contains(&id) => {}
+                if reason.ends_with(FATAL)
+                    && (self.slow.contains(&id) || oracle.queries.has_hung) => {}
             (_, result) => oracle.fail(format!("I-31: query {id} has the result {result:?}")),
         });
         if member.is_none() {
@@ -195,6 +199,10 @@ impl Reader {
 pub(super) const BARRED_ANSWER: &[u8] = b"barred";
 
 impl Oracle {
+    pub(super) fn on_query(&mut self, member: usize) {
+        self.queries.has_hung |= self.service_times.is_hung(member, self.now);
+    }
+
     pub(super) fn run_slow_query(&mut self, member: usize, tenths: u8) {
         let left = (self.queries.slow_until - self.now).max(Nanos(0));
         let span = Nanos::from_millis(100 * i64::from(tenths)).min(left);

@@ -526,6 +526,7 @@ impl ClusteredService for HashChainService {
     /// An empty query reads the state. Scenarios send the other ones.
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
         let (mut oracle, member) = (lock(&self.oracle), self.member);
+        oracle.on_query(member);
         match query.message() {
             // The member must keep this answer from the client.
             _ if oracle.queries.barred_members.contains(&member) => answer.extend(BARRED_ANSWER),

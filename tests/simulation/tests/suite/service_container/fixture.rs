@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use client::{Client, Pending};
+use client::{Client, Pending, Publication, Subscription};
 use cluster_client::{ClusterClient, EgressEvent, NoCredentials};
 use cluster_service::cluster::GaugeId;
 use cluster_service::{
@@ -19,6 +19,7 @@ use runtime::{Halt, Nanos, Now};
 use sim::{HostId, ProcessId, World};
 use wire::cluster::Role;
 use wire::cluster::mark::ERROR_LOG_OFFSET;
+use wire::cluster::query::{answer_stream, query_stream};
 
 use super::module::{Module, PendingResources};
 
@@ -226,6 +227,16 @@ impl Fixture {
             resource.is_some()
         }));
         resource.unwrap()
+    }
+
+    /// The module's streams for queries and for their answers.
+    pub(crate) fn open_query_streams(&mut self) -> (Publication, Subscription) {
+        let id = self.module.stream_to_service().0;
+        let queries = self.client.add_publication("aeron:ipc?term-length=64k", query_stream(id, 0));
+        let answers = self.client.add_subscription("aeron:ipc", answer_stream(id));
+        let (queries, answers) = (self.wait_for(queries), self.wait_for(answers));
+        assert!(self.until(|_| queries.is_connected()));
+        (queries, answers)
     }
 
     /// Starts an archive on the same driver.

@@ -17,6 +17,9 @@ use cluster_client::{EgressEvent, ExactlyOnce, ExactlyOnceOptions};
 use fixture::{Defect, Fixture};
 use runtime::Halt;
 use wire::cluster::Role;
+use wire::cluster::query::ServiceQuery;
+use wire::cluster::query::load::QueryBegun;
+use wire::message::Message as _;
 
 #[test]
 fn a_client_is_answered_by_the_service_of_the_leader() {
@@ -363,4 +366,33 @@ fn a_service_that_refuses_a_snapshot_message_gets_no_further_ones() {
     assert!(!fixture.starts_from(snapshot));
     assert!(fixture.until(|fixture| !fixture.halts().is_empty()));
     assert!(matches!(&fixture.halts()[0].1, Halt::Failed(cause) if cause.contains("too old")));
+}
+
+/// Each round fills the window of the answers, and ends it at another place among the messages.
+#[test]
+fn no_query_counts_as_running_while_answers_meet_back_pressure() {
+    let mut fixture = Fixture::with_log(1, Role::Leader);
+    let (queries, mut answers) = fixture.open_query_streams();
+    let (encoded_principal, payload) = (&[][..], &[][..]);
+    for round in 0..16 {
+        for number in 0..300 {
+            let (session_id, query_id, read_position) = (round, number, 0);
+            let query =
+                ServiceQuery { session_id, query_id, read_position, encoded_principal, payload };
+            // A query without a time gets no notice.
+            let time = if number < round { 0 } else { fixture.now().epoch.0 };
+            let query = module::encode(&query);
+            assert!(fixture.until(|_| queries.offer_with_reserved(&[&query], |_, _| time).is_ok()));
+        }
+        let (mut is_running, mut notices) = (false, 0);
+        answers.poll(usize::MAX, |it| {
+            is_running = QueryBegun::decode(it.payload()).is_ok_and(|it| it.epoch_ns != 0);
+            notices += usize::from(is_running);
+        });
+        assert!(!is_running && (100..290).contains(&notices), "round {round}: {notices} notices");
+        for _ in 0..100 {
+            fixture.step();
+            answers.poll(usize::MAX, |_| ());
+        }
+    }
 }

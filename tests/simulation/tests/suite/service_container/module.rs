@@ -304,6 +304,10 @@ impl Module {
         self.handle.add_publication(CONTROL, stream)
     }
 
+    pub(crate) fn stream_to_service(&self) -> StreamId {
+        self.to_service.stream_id()
+    }
+
     /// Closes the present stream to the service, and returns its stream id.
     pub(crate) fn replace_publication(&mut self, publication: Publication) -> StreamId {
         std::mem::replace(&mut self.to_service, publication).stream_id()
@@ -383,7 +387,7 @@ impl Module {
     }
 }
 
-fn encode<'a>(message: &impl Message<'a>) -> Vec<u8> {
+pub(crate) fn encode<'a>(message: &impl Message<'a>) -> Vec<u8> {
     let mut bytes = vec![0; message.encoded_length()];
     message.encode(&mut bytes).unwrap();
     bytes
