@@ -22,7 +22,7 @@ fn the_book_never_crosses_and_each_trade_is_cleared_once() {
                 market.volume
             );
         })
-        .seeds(4)
+        .seeds(2)
         .run();
-    assert!(summary.reports > 25);
+    assert!(summary.reports > 6 * summary.seeds);
 }

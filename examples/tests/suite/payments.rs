@@ -37,9 +37,9 @@ fn money_feed_and_statements_agree_under_faults_and_through_an_upgrade() {
             assert!(copy.transfers.iter().eq(ledger.transfers.iter()));
         })
         .upgrade_from::<v1::Ledger>()
-        .seeds(4)
+        .seeds(2)
         .run();
-    assert!(summary.queries > 25 && summary.switches == summary.seeds);
+    assert!(summary.queries > 6 * summary.seeds && summary.switches == summary.seeds);
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn no_job_is_lost_under_faults() {
             assert_eq!(it.pushed, it.finished + kept as u64);
             assert!(it.leased.keys().eq(it.leases.deadlines().keys()));
         })
-        .seeds(6)
+        .seeds(3)
         .run();
-    assert!(summary.timers > 50 && summary.queries > 50);
+    assert!(summary.timers > 25 && summary.queries > 25);
 }

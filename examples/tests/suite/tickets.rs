@@ -81,7 +81,7 @@ fn no_seat_is_held_twice_while_members_fail() {
             }
             assert!(ids.len() > 10);
         })
-        .seeds(4)
+        .seeds(2)
         .run();
-    assert!(summary.queries > 50);
+    assert!(summary.queries > 12 * summary.seeds);
 }

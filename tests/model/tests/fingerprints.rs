@@ -283,14 +283,13 @@ fn with_releases(bounds: Bounds, rule_off: Option<FingerprintRule>) -> Result<us
     result
 }
 
-const SHORT: Bounds = Bounds { commands: 1, markers: 2, restarts: 2, terms: 1 };
+const SHORT: Bounds = Bounds { commands: 1, markers: 2, restarts: 1, terms: 1 };
+const LONG: Bounds = Bounds { restarts: 2, ..SHORT };
 
 #[test]
 fn no_order_of_careless_releases_shows_a_caller_two_pasts() {
     assert!(with_releases(SHORT, None).is_ok());
-    assert!(with_releases(Bounds { markers: 1, restarts: 3, ..SHORT }, None).is_ok());
-    let unwitnessed = with_releases(SHORT, Some(FingerprintRule::Witness));
-    assert_eq!(unwitnessed, Err("a caller has seen two pasts"));
+    assert!(with_releases(Bounds { markers: 1, ..LONG }, None).is_ok());
 }
 
 #[test]
@@ -308,8 +307,18 @@ fn one_faulty_member_ends_no_other_also_as_the_leader() {
 
 #[test]
 fn a_repaired_build_follows_each_failure_that_a_caller_may_have_seen() {
-    let run = |rule_off| search(World::of_build(PANICKING, SHORT, rule_off));
-    println!("{SHORT:?}: {} states", run(None).unwrap());
+    assert_eq!(search(World::of_build(PANICKING, SHORT, None)).err(), None);
+}
+
+#[test]
+#[ignore = "slow: `.ci/slow model-fingerprints` runs it"]
+fn with_more_restarts_each_property_holds_only_with_its_rule() {
+    assert!(with_releases(LONG, None).is_ok());
+    assert!(with_releases(Bounds { markers: 1, restarts: 3, ..LONG }, None).is_ok());
+    let unwitnessed = with_releases(LONG, Some(FingerprintRule::Witness));
+    assert_eq!(unwitnessed, Err("a caller has seen two pasts"));
+    let run = |rule_off| search(World::of_build(PANICKING, LONG, rule_off));
+    println!("{LONG:?}: {} states", run(None).unwrap());
     let unlisted = run(Some(FingerprintRule::Failures));
     assert_eq!(unlisted, Err("a program that does not panic has ended"));
 }

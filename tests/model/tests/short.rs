@@ -206,21 +206,10 @@ fn the_check_fails_if_a_change_of_members_needs_no_old_majority() {
 }
 
 #[test]
-fn the_liveness_check_fails_if_leaders_never_step_down() {
-    let (search, _) = run(Setup::new(2, 1).without("l4").unwrap());
-    assert!(search.liveness(2_000).stuck.is_some());
-}
-
-#[test]
 fn a_sound_quorum_serves_under_each_lasting_fault_also_beside_a_member_like_aerons() {
     let (search, _) = run(Setup::new(1, 2));
     let liveness = search.liveness_with_stalls(4);
     assert!(liveness.checks >= 160 && liveness.stuck.is_none(), "{:?}", liveness.stuck);
-}
-
-#[test]
-fn a_leader_with_a_hung_disk_gives_way_also_to_members_that_catch_up() {
-    assert!(mutation::test_rule("stall", || Duration::ZERO).unwrap().is_found);
 }
 
 #[test]

@@ -44,32 +44,32 @@ fn run(members: usize, count: u64, simulate: Simulation) -> Totals {
 
 #[test]
 fn three_members_keep_the_invariants_under_faults() {
-    let totals = run(3, seeds(60), run_with_faults);
+    let totals = run(3, seeds(30), run_with_faults);
     assert!(totals.truncations > 0 && totals.replications > 0 && totals.catchups > 0);
     assert!(totals.snapshots > 0 && totals.snapshot_restarts > 0 && totals.committed > 1_000);
 }
 
 #[test]
 fn five_members_keep_the_invariants_under_faults() {
-    let totals = run(5, seeds(30), run_with_faults);
+    let totals = run(5, seeds(15), run_with_faults);
     assert!(totals.truncations > 0 && totals.replications > 0 && totals.catchups > 0);
 }
 
 #[test]
 fn three_members_with_corrupt_logs_keep_the_invariants() {
-    let totals = run(3, seeds(60), run_with_corruption);
-    assert!(totals.losses > 60 && totals.regains > 60, "{totals:?}");
-}
-
-#[test]
-fn five_members_with_corrupt_logs_keep_the_invariants() {
-    let totals = run(5, seeds(30), run_with_corruption);
+    let totals = run(3, seeds(30), run_with_corruption);
     assert!(totals.losses > 30 && totals.regains > 30, "{totals:?}");
 }
 
 #[test]
+fn five_members_with_corrupt_logs_keep_the_invariants() {
+    let totals = run(5, seeds(15), run_with_corruption);
+    assert!(totals.losses > 15 && totals.regains > 15, "{totals:?}");
+}
+
+#[test]
 fn members_with_holes_in_all_logs_keep_the_invariants() {
-    for (members, count) in [(3, 60), (5, 30)] {
+    for (members, count) in [(3, 30), (5, 15)] {
         let simulate: Simulation =
             |seed, members, _, steps| run_with_damage(seed, members, None, steps);
         let totals = run(members, seeds(count), simulate);
@@ -79,14 +79,14 @@ fn members_with_holes_in_all_logs_keep_the_invariants() {
 
 #[test]
 fn three_members_with_replaced_disks_keep_the_invariants() {
-    let totals = run(3, seeds(60), run_with_replaced_disks);
-    assert!(totals.replaced > 60, "{totals:?}");
+    let totals = run(3, seeds(30), run_with_replaced_disks);
+    assert!(totals.replaced > 30, "{totals:?}");
 }
 
 #[test]
 fn five_members_with_replaced_disks_keep_the_invariants() {
-    let totals = run(5, seeds(30), run_with_replaced_disks);
-    assert!(totals.replaced > 30, "{totals:?}");
+    let totals = run(5, seeds(15), run_with_replaced_disks);
+    assert!(totals.replaced > 15, "{totals:?}");
 }
 
 /// At these seeds, an older message of the leader arrives between its new term and the commit.

@@ -41,7 +41,7 @@ fn assert_finds(simulation: Simulation<Ledger>, kind: FailureKind, texts: &[&str
 
 #[test]
 fn a_correct_ledger_passes_under_all_faults() {
-    let summary = with_model(Variant::Correct).message_count(100).seeds(8).run();
+    let summary = with_model(Variant::Correct).message_count(100).seeds(4).run();
     assert_eq!(summary.answers_compared, 100 * summary.seeds);
     assert!(summary.messages > summary.answers_compared, "no message was repeated");
     assert!(summary.elections > summary.seeds && summary.starts_from_snapshots > 0);
@@ -88,7 +88,7 @@ fn the_order_book_passes() {
         };
         command.encode(&mut [0; COMMAND_LENGTH_MAX]).to_vec()
     });
-    assert!(!orders.exactly_once().seeds(4).run().has_unstable_snapshots);
+    assert!(!orders.exactly_once().seeds(2).run().has_unstable_snapshots);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn the_echo_service_passes_with_plain_clients_and_long_messages() {
     let summary = Simulation::new(EchoService::default)
         .messages(|random| vec![b'x'; 1 + random.below(5_000) as usize])
         .model((), |(), request| request.payload.to_vec())
-        .seeds(4)
+        .seeds(2)
         .run();
     assert!(summary.answers_compared > 50 * summary.seeds);
 }

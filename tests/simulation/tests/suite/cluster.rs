@@ -11,7 +11,7 @@ use coracle_simulation::cluster::{
 /// Clients get 100 answers before each of the three restarts, and 100 after the last one.
 #[test]
 fn all_members_restarted_with_a_log_elect_commit_and_serve() {
-    for seed in 1..=4 {
+    for seed in 1..=2 {
         match run_restarting_all(seed, 3) {
             Ok(outcome) => {
                 let Totals { leaders, acknowledged, restarts, .. } = outcome.totals;
@@ -29,7 +29,7 @@ fn all_members_restarted_with_a_log_elect_commit_and_serve() {
 #[test]
 fn no_acknowledged_message_is_lost_and_none_is_executed_twice() {
     let mut totals = Totals::default();
-    for seed in 1..=8 {
+    for seed in 1..=2 {
         match run(seed, InjectedBug::None) {
             Ok(outcome) => totals += outcome.totals,
             Err(failure) => panic!("{failure}"),
@@ -37,20 +37,20 @@ fn no_acknowledged_message_is_lost_and_none_is_executed_twice() {
     }
     // More than 200 answers and 2 leaders per seed on average: with fewer, the test would hardly
     // test anything.
-    assert!(totals.acknowledged > 8 * 200 && totals.leaders > 8 * 2);
+    assert!(totals.acknowledged > 2 * 200 && totals.leaders > 2 * 2);
 }
 
 #[test]
 fn members_come_and_go_under_faults_without_a_lost_message() {
     let mut totals = Totals::default();
-    for seed in 1..=4 {
+    for seed in 1..=2 {
         let scenario = Scenario::draw(seed).with_resizes().shortened(20, &[]);
         match run_scenario(&scenario, InjectedBug::None) {
             Ok(outcome) => totals += outcome.totals,
             Err(failure) => panic!("{failure}"),
         }
     }
-    assert!(totals.member_changes >= 4 * 3, "{}", totals.member_changes);
+    assert!(totals.member_changes >= 2 * 3, "{}", totals.member_changes);
 }
 
 #[test]

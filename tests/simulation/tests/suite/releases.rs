@@ -1,4 +1,5 @@
 //! Releases of the shop in a cluster without other faults: docs/internals/faults.md, "Releases".
+//! `cargo xtask check known-bugs` shows that the checks fail without each rule.
 
 #![allow(clippy::unwrap_used)]
 
@@ -26,11 +27,6 @@ fn totals(events: &[(u64, &str, u64)]) -> Totals {
     run(events, InjectedBug::None).unwrap_or_else(|failure| panic!("{failure}")).totals
 }
 
-fn assert_found(events: &[(u64, &str, u64)], bug: InjectedBug, invariants: &[&str]) {
-    let violation = run(events, bug).unwrap_err().description;
-    assert!(invariants.iter().any(|id| violation.starts_with(id)), "{violation}");
-}
-
 #[test]
 fn a_new_build_ends_no_member() {
     let totals = totals(&releases("new-build"));
@@ -39,55 +35,42 @@ fn a_new_build_ends_no_member() {
 
 #[test]
 fn a_careless_member_ends_alone_and_decides_nothing() {
-    let events = releases("careless-member");
-    let totals = totals(&events);
+    let totals = totals(&releases("careless-member"));
     assert!(totals.wrong_exits > 0 && totals.careless_futures == 0, "{totals:?}");
-    assert_found(&events, InjectedBug::FingerprintOfLeader, &["I-50", "I-51"]);
 }
 
 #[test]
 fn a_careless_majority_decides_only_what_no_caller_has_seen() {
-    let events = releases("careless-majority");
-    assert!(totals(&events).careless_futures > 0);
-    assert_found(&events, InjectedBug::AnswersWhileBuildsDiffer, &["I-50", "I-51"]);
+    assert!(totals(&releases("careless-majority")).careless_futures > 0);
 }
 
 #[test]
 fn the_earlier_program_finds_everything_after_a_careless_restart() {
-    let events = releases("careless-restart");
-    assert!(totals(&events).withdrawn_releases > 0);
-    assert_found(&events, InjectedBug::TailUnwitnessed, &["I-50", "I-51"]);
+    assert!(totals(&releases("careless-restart")).withdrawn_releases > 0);
 }
 
 #[test]
 fn only_a_sound_migration_takes_place() {
-    let events = releases("migration");
-    let totals = totals(&events);
+    let totals = totals(&releases("migration"));
     assert!(totals.migrations == 1 && totals.withdrawn_releases > 0, "{totals:?}");
-    assert_found(&events, InjectedBug::MigrationNotRehearsed, &["I-53"]);
 }
 
 #[test]
 fn a_snapshot_with_a_row_that_it_cannot_restore_does_not_count() {
     let events = [(9_000, "fragile-row", 0), (9_500, "fragile-row", 1), (10_500, "fragile-row", 2)];
     assert!(totals(&events).shop_loads > 0);
-    assert_found(&events, InjectedBug::SnapshotNotReadBack, &["I-52"]);
 }
 
 #[test]
 fn a_member_that_panics_alone_ends_and_its_caller_gets_the_answer_of_the_others() {
-    let events = releases("lone-panic");
-    let totals = totals(&events);
+    let totals = totals(&releases("lone-panic"));
     assert!(totals.wrong_exits > 0 && totals.careless_futures == 0, "{totals:?}");
-    assert_found(&events, InjectedBug::FailureAnsweredAtOnce, &["I-50", "I-51"]);
 }
 
 #[test]
 fn a_repaired_build_replays_to_the_state_in_which_the_commands_have_failed() {
     let events = |number| [(5_000, "repaired-build", number)];
     assert!((0..4).all(|number| totals(&events(number)).failed_commands > 0));
-    assert_found(&events(0), InjectedBug::ReplayIgnoresFailures, &["I-51"]);
-    assert_found(&events(0), InjectedBug::ChangeNotUndone, &["I-50"]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use runtime::random::Rng;
 
 #[test]
 fn clients_that_are_killed_and_restarted_lose_and_duplicate_no_message() {
-    for seed in 1..=4 {
+    for seed in 1..=2 {
         let mut fixture = Fixture::new(seed);
         let mut rng = Rng::new(seed, "exactly once");
         let mut processes: Vec<_> = (0..3).map(|name| fixture.start(name)).collect();

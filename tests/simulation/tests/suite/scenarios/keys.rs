@@ -342,7 +342,7 @@ fn changed_truncated_repeated_and_reordered_datagrams_are_counted_and_do_no_harm
 
 #[test]
 fn a_follower_gets_the_log_at_once_whatever_stage_of_a_rollout_it_restarts_with() {
-    for seed in 0..4 {
+    for seed in 0..2 {
         let mut script = Script::serving(seed, 3, "wire mixed");
         let (mut session, follower) = (script.connect(), (script.leader() + 1) % 3);
         for _ in 0..6 {

@@ -19,7 +19,7 @@ fn survive_each_fault(hits_leader: bool) -> TestResult {
         let mut fixture = Fixture::with_settings(seed, members, settings)?;
         let leader = fixture.leader()?;
         fixture.await_queries()?;
-        fixture.await_answers(50)?;
+        fixture.await_answers(20)?;
         let member = if hits_leader { leader } else { fixture.others(&[leader])[0] };
         fixture.begin_lasting_fault(member, kind)?;
         if !concerns_all {

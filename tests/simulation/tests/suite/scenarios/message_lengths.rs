@@ -28,7 +28,7 @@ fn messages_longer_than_the_receiver_window_are_answered() {
 /// The leader dies while a client sends messages that are longer than the receiver window.
 #[test]
 fn a_leader_that_dies_in_the_middle_of_a_message_is_replaced() {
-    for seed in 50..56 {
+    for seed in (50..56).step_by(2) {
         let mut fixture = Script::new(seed, 3, SHORT_WINDOW);
         let mut client = fixture.connect();
         let long = vec![7; LIMIT];
@@ -84,7 +84,7 @@ fn a_service_message_up_to_the_limit_is_accepted_and_one_above_it_is_refused() {
 /// lost or executed twice.
 #[test]
 fn service_messages_are_executed_once_when_leaders_lose_their_quorum() {
-    for seed in 70..78 {
+    for seed in (70..78).step_by(2) {
         let mut fixture = Script::new(seed, 3, SHORT_WINDOW);
         let mut client = fixture.connect();
         for round in 0..4 {

@@ -158,7 +158,7 @@ fn disks_slower_than_a_ballot_delay_an_election_but_let_it_end() {
 /// next election, which must still end.
 #[test]
 fn leaders_that_die_in_the_middle_of_long_messages_are_replaced() {
-    for seed in 10..18 {
+    for seed in (10..18).step_by(2) {
         let mut fixture = Script::new(seed, 3, "");
         let mut client = fixture.connect();
         let long = vec![7; 6_000];

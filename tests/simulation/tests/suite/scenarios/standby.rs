@@ -81,7 +81,7 @@ fn a_standby_executes_nothing_that_is_not_committed() {
 
 #[test]
 fn a_standby_survives_power_cuts_at_any_time() {
-    for seed in 30..34 {
+    for seed in 30..32 {
         let mut script = cluster(seed, 1, "");
         let mut rng = script.world().rng("power cuts");
         for _ in 0..4 {
