@@ -43,7 +43,9 @@ class Release:
         began = time.monotonic()
         flags = ["--namespace", self.namespace, "--wait", "--timeout=3m"]
         done = attempt("helm", *words, *flags, cwd=self.project)
-        assert (done.returncode, done.stderr) == (0, "")
+        # Helm's library logs each watch that it opens again, as it must with a busy API server.
+        warnings = [it for it in done.stderr.splitlines() if "watch ended with error" not in it]
+        assert (done.returncode, warnings) == (0, [])
         print(f"helm {words[0]} {words[-1]}: {time.monotonic() - began:.0f} s")
 
     def install(self, *pairs: str) -> None:
