@@ -3,7 +3,7 @@
 
 mod commits;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use consensus::Counters;
@@ -78,6 +78,8 @@ pub(super) struct MemberChecker {
     members: Vec<MemberRecord>,
     /// The leader of each term.
     leaders: BTreeMap<i64, usize>,
+    /// Also those whose winner has never served.
+    pub(super) won_terms: BTreeSet<i64>,
     /// The committed log from position 0 on. Bytes that may differ between members, such as session
     /// ids, are set to zero: see [`super::frames`].
     committed: Vec<u8>,
@@ -123,6 +125,7 @@ impl MemberChecker {
             recovery_quorum: RecoveryQuorum::new(quorum),
             members,
             leaders: BTreeMap::new(),
+            won_terms: BTreeSet::new(),
             committed: Vec::new(),
             commit_end_by_term: BTreeMap::new(),
             recovery: None,
@@ -407,6 +410,7 @@ impl MemberChecker {
             record.append_at_exit = last.append;
         }
         if view.summary() != last.summary() {
+            self.won_terms.insert(view.term);
             let ((election, term, role), CoreView { append, commit, .. }) = (view.summary(), view);
             lock(&self.oracle).log(format_args!(
                 "member {member} {election:?} term {term} append {append} commit {commit}{role}"

@@ -95,7 +95,8 @@ impl Liveness {
 impl SimulationRun {
     /// Called when one event takes `step` on all members, or each sync takes `sync`.
     pub(super) fn expect_delay(&mut self, description: String, step: Nanos, sync: Nanos) {
-        self.liveness.all_slow = Some((self.checker.terms(), Nanos(ELECTION_SYNCS * sync.0)));
+        self.liveness.all_slow =
+            Some((self.checker.won_terms.len(), Nanos(ELECTION_SYNCS * sync.0)));
         self.liveness.wait_max = WAIT_MAX + step + Nanos(REQUEST_SYNCS * sync.0);
         self.liveness.faults.push(description);
     }
@@ -178,7 +179,7 @@ impl SimulationRun {
         let is_in_sick_snapshot = is_in_snapshot && self.is_leader_sick();
         let election_time = self.liveness.all_slow.map_or(0, |(terms, time)| {
             let is_under_way = self.checker.leader().is_none();
-            time.0 * (self.checker.terms() - terms).max(usize::from(is_under_way)) as i64
+            time.0 * (self.checker.won_terms.len() - terms).max(usize::from(is_under_way)) as i64
         });
         let liveness = &mut self.liveness;
         liveness.sick_snapshot_at =
@@ -204,7 +205,7 @@ impl SimulationRun {
     }
 
     fn check_elections(&self) -> Option<String> {
-        let count = self.checker.terms() - self.liveness.all_slow?.0;
+        let count = self.checker.won_terms.len() - self.liveness.all_slow?.0;
         (count > NEEDLESS_ELECTIONS_MAX)
             .then(|| format!("I-37: {count} elections, although all members are slow"))
     }
