@@ -1,139 +1,121 @@
-//! [`Layout`]: what the library needs to open a tree, in bytes that are the same on each host.
+//! Describes a [`Tree`] in bytes that are the same on each host. Numbers are little-endian.
 //!
 //! ```text
-//! batches | next id | for each file: id, checksum of its ending | the library's manifest
+//! batches | next id | for each file: id, checksum of its ending | a manifest of `lsm-tree`
 //! ```
+//!
+//! The last part has one section more than the library writes: the census of each file.
 
-use std::collections::BTreeMap;
-use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::io::{self, Cursor, Write as _};
+use std::path::Path;
+use std::sync::Arc;
 
-use lsm_tree::table::Block;
-use lsm_tree::table::block::BlockType;
-use lsm_tree::{AbstractTree as _, CompressionType, Table, Tree};
-use runtime::tables::{Manifest, TableFile, damaged, identify};
+use runtime::tables::{Manifest, damaged};
 
-use super::to_io;
+use super::compaction::LEVELS_MAX;
+use super::file::{Census, Home, Place};
+use super::tree::{Run, Tree};
 
-/// This much of the end of a file has its table of contents. The library allocates by the lengths
-/// in there before it has checked them.
-const ENDING_LENGTH: usize = 1024;
-/// In the metadata of a file: this key, the length 16, and a time of the writer's clock.
-const TIME_KEY: &[u8] = b"created_at\x10";
+/// After the id of a file, the library has the kind of its checksum, that, and a sequence number.
+const UNUSED_OF_FILE: [u8; 25] = [0; 25];
+const FIXED_SECTIONS: [(&str, &[u8]); 6] = [
+    ("format_version", &[3]),
+    ("tree_type", &[0]),
+    ("level_count", &[LEVELS_MAX as u8 + 1]),
+    ("filter_hash_type", &[0]),
+    ("blob_files", &[0; 4]),
+    ("blob_gc_stats", &[0; 4]),
+];
 
-#[derive(Default)]
-pub(super) struct Layout {
-    /// The sequence number of the next batch.
-    pub(super) batches: u64,
-    /// After a restart the library would use the ids of deleted files again.
-    pub(super) next_id: u64,
-    /// In the order of [`Manifest::files`].
-    pub(super) files: Vec<Entry>,
-    /// Without the checksums of the files, which covered their times.
-    library: Vec<u8>,
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct Entry {
-    id: u64,
-    ending: u64,
-}
-
-impl Entry {
-    pub(super) fn path_in(self, tree: &Path) -> PathBuf {
-        tree.join(format!("tables/{}", self.id))
-    }
-}
-
-impl Layout {
-    pub(super) fn decode(manifest: &Manifest) -> io::Result<Self> {
+impl Tree {
+    pub(super) fn open(manifest: &Manifest, shelf: &Path, home: Arc<Home>) -> io::Result<Self> {
+        let mut tree = Self { runs: Vec::new(), young: 0, batches: 0, next_id: 0, home };
         if *manifest == Manifest::default() {
-            return Ok(Self::default());
+            return Ok(tree);
         }
+        let invalid = || damaged("the manifest is invalid");
         let parts = manifest.bytes.split_at_checked(16 * (1 + manifest.files.len()));
-        let (words, library) = parts.ok_or_else(|| damaged("the manifest is too short"))?;
-        let pairs = words.as_chunks().0.as_chunks().0.iter();
-        let mut pairs = pairs.map(|it| it.map(u64::from_le_bytes));
-        let [batches, next_id] = pairs.next().unwrap_or_default();
-        let files = pairs.map(|[id, ending]| Entry { id, ending }).collect();
-        Ok(Self { batches, next_id, files, library: library.to_vec() })
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let files = self.files.iter().flat_map(|it| [it.id, it.ending]);
-        let words = [self.batches, self.next_id].into_iter().chain(files);
-        words.flat_map(u64::to_le_bytes).chain(self.library.iter().copied()).collect()
-    }
-
-    /// Fills an empty directory, so that the library opens this tree.
-    pub(super) fn install(
-        &self,
-        tree: &Path,
-        link: impl Fn(usize, &Path) -> io::Result<()>,
-    ) -> io::Result<()> {
-        if self.library.is_empty() {
-            return Ok(());
+        let (pairs, library) = parts.ok_or_else(invalid)?;
+        let sections =
+            sfa::Reader::from_reader(&mut Cursor::new(library)).map_err(|_| invalid())?;
+        let section = |name| {
+            let entry = sections.toc().section(name)?;
+            library.get(entry.pos() as usize..)?.get(..entry.len() as usize)
+        };
+        let (young, lengths) = section(b"tables").and_then(read_runs).ok_or_else(invalid)?;
+        if lengths.iter().sum::<usize>() != manifest.files.len() {
+            return Err(invalid());
         }
-        fs::create_dir(tree.join("tables"))?;
-        self.files.iter().enumerate().try_for_each(|(index, it)| link(index, &it.path_in(tree)))?;
-        fs::write(tree.join("v0"), &self.library)?;
-        fs::write(tree.join("current"), [0; 25])
+        let (mut pairs, mut censuses) = (words(pairs), words(section(b"census").unwrap_or(&[])));
+        [tree.batches, tree.next_id] = pairs.next().ok_or_else(invalid)?;
+        let mut files = manifest.files.iter().zip(pairs).map(|(name, [_id, ending])| {
+            let mut file = Place::new(&tree.home)?.link(&shelf.join(name.name()), *name, ending)?;
+            let census = |[bytes, dead_bytes, longest_key]: [u64; 3]| Census {
+                bytes,
+                dead_bytes,
+                longest_key,
+            };
+            file.census = censuses.next().map(census).filter(|it| it.bytes > 0);
+            Ok(file)
+        });
+        let runs = lengths.iter().map(|length| files.by_ref().take(*length).collect());
+        tree.runs = runs.collect::<io::Result<_>>()?;
+        tree.young = young.max(lengths.len().saturating_sub(LEVELS_MAX));
+        Ok(tree)
     }
 
-    /// Describes the tree after one more batch, and completes its new files.
-    pub(super) fn next(&self, own: &Manifest, tree: &Tree) -> io::Result<(Self, Manifest)> {
-        let known = self.files.iter().zip(&own.files).map(|(it, file)| (it.id, (*it, *file)));
-        let (known, current): (BTreeMap<_, _>, _) = (known.collect(), tree.current_version());
-        let mut library = fs::read(tree.config.path.join(format!("v{}", current.id())))?;
-        let checksum = identify(&library).checksum.to_le_bytes();
-        if fs::read(tree.config.path.join("current"))?.get(8..24) != Some(&checksum) {
-            return Err(io::Error::other("a new manifest does not read back"));
+    pub(super) fn manifest(&self) -> io::Result<Manifest> {
+        let files = || self.runs.iter().flatten();
+        let mut library = sfa::Writer::from_writer(Cursor::new(Vec::new()));
+        let censuses = files().map(|it| it.census.unwrap_or_default());
+        let censuses = bytes(censuses.flat_map(|it| [it.bytes, it.dead_bytes, it.longest_key]));
+        let own = [("tables", &self.write_runs()[..]), ("census", &censuses)];
+        for (name, content) in FIXED_SECTIONS.into_iter().chain(own) {
+            library.start(name)?;
+            library.write_all(content)?;
         }
-        let (mut both, mut rest) = (Vec::new(), &mut library[..]);
-        for file in current.iter_tables() {
-            both.push(known.get(&file.id()).map_or_else(|| complete(file), |it| Ok(*it))?);
-            if let checksum @ 1.. = file.checksum().into_u128() {
-                rest = from(rest, &checksum.to_le_bytes())?;
-                rest[..16].fill(0);
+        let pairs = files().flat_map(|it| [it.table.id(), it.ending]);
+        let mut bytes = bytes([self.batches, self.next_id].into_iter().chain(pairs));
+        bytes.append(library.into_inner().map_err(io::Error::other)?.get_mut());
+        Ok(Manifest { bytes, files: files().map(|it| it.name).collect() })
+    }
+
+    /// The library's first level has the young runs, and its last levels have ours.
+    fn write_runs(&self) -> Vec<u8> {
+        let (young, levels) = self.runs.split_at(self.young);
+        let unused = std::iter::repeat_n::<&[Run]>(&[], LEVELS_MAX - levels.len());
+        let mut bytes = vec![LEVELS_MAX as u8 + 1];
+        for runs in [young].into_iter().chain(unused).chain(levels.chunks(1)) {
+            bytes.push(runs.len() as u8);
+            for run in runs {
+                bytes.extend((run.len() as u32).to_le_bytes());
+                for file in run {
+                    bytes.extend(file.table.id().to_le_bytes().into_iter().chain(UNUSED_OF_FILE));
+                }
             }
         }
-        let (entries, files) = both.into_iter().unzip();
-        let (batches, next_id) = (self.batches + 1, tree.next_table_id());
-        let layout = Self { batches, next_id, files: entries, library };
-        let bytes = layout.encode();
-        Ok((layout, Manifest { bytes, files }))
+        bytes
     }
 }
 
-/// Sets the time in a new file to 0. Nothing else in it differs between hosts.
-fn complete(table: &Table) -> io::Result<(Entry, TableFile)> {
-    let mut bytes = fs::read(&*table.path)?;
-    if identify(&bytes).checksum != table.checksum().into_u128() {
-        return Err(io::Error::other("a new file does not read back"));
+/// How many runs are young, and how many files each run has.
+fn read_runs(mut bytes: &[u8]) -> Option<(usize, Vec<usize>)> {
+    let (mut young, mut lengths) = (None, Vec::new());
+    for _level in 0..*bytes.split_off_first()? {
+        for _run in 0..*bytes.split_off_first()? {
+            let length = u32::from_le_bytes(*bytes.split_off(..4)?.first_chunk()?) as usize;
+            bytes.split_off(..length * (8 + UNUSED_OF_FILE.len()))?;
+            lengths.push(length);
+        }
+        young.get_or_insert(lengths.len());
     }
-    let offset = *table.regions.metadata.offset();
-    let stored = &mut bytes[offset as usize..];
-    let block = Block::from_reader(&mut &*stored, CompressionType::None).map_err(to_io)?;
-    let mut metadata = block.data.to_vec();
-    from(&mut metadata, TIME_KEY)?[TIME_KEY.len()..][..16].fill(0);
-    Block::write_into(&mut &mut *stored, &metadata, BlockType::Meta, CompressionType::None)
-        .map_err(to_io)?;
-    fs::File::options().write(true).open(&*table.path)?.write_all_at(stored, offset)?;
-    let ending = identify(&bytes[bytes.len().saturating_sub(ENDING_LENGTH)..]).checksum as u64;
-    Ok((Entry { id: table.id(), ending }, identify(&bytes)))
+    Some((young?, lengths))
 }
 
-pub(super) fn check_ending(path: &Path, expected: TableFile, entry: Entry) -> io::Result<()> {
-    let (file, length) = (fs::File::open(path)?, expected.length);
-    let mut ending = vec![0; ENDING_LENGTH.min(length as usize)];
-    file.read_exact_at(&mut ending, length.saturating_sub(ENDING_LENGTH as u64))?;
-    let found = (file.metadata()?.len(), identify(&ending).checksum as u64);
-    if found == (length, entry.ending) { Ok(()) } else { Err(damaged("its end is damaged")) }
+fn words<const N: usize>(bytes: &[u8]) -> impl Iterator<Item = [u64; N]> {
+    bytes.as_chunks().0.as_chunks().0.iter().map(|it| it.map(u64::from_le_bytes))
 }
 
-/// The bytes from the first `pattern` on.
-fn from<'a>(bytes: &'a mut [u8], pattern: &[u8]) -> io::Result<&'a mut [u8]> {
-    let start = bytes.windows(pattern.len()).position(|it| it == pattern);
-    Ok(&mut bytes[start.ok_or_else(|| io::Error::other("lsm-tree has another format"))?..])
+fn bytes(words: impl Iterator<Item = u64>) -> Vec<u8> {
+    words.flat_map(u64::to_le_bytes).collect()
 }

@@ -1,9 +1,11 @@
-//! What Coracle relies on in the library, and what it has to make up for.
+//! Trees with short files, against a map in memory and against the library's own tree.
 
 use std::collections::BTreeMap;
 
+use lsm_tree::AbstractTree as _;
 use runtime::random::Rng;
 
+use super::compaction::YOUNG_RUNS_MAX;
 use super::*;
 
 struct Host {
@@ -13,8 +15,9 @@ struct Host {
 }
 
 impl Host {
+    /// In memory, because the library syncs each file.
     fn new() -> Self {
-        let root = TempDir::new().unwrap();
+        let root = TempDir::new_in("/dev/shm").unwrap();
         let folders = Folders { shelf: root.path().into(), scratch: root.path().join("scratch") };
         let engine = LsmEngine::new(folders, 16 << 10);
         Self { version: engine.open(Manifest::default(), true).unwrap(), engine, root }
@@ -22,6 +25,11 @@ impl Host {
 
     fn apply(&mut self, batch: &Batch) {
         self.version = self.version.apply(batch).unwrap();
+    }
+
+    fn open_files(&self) -> usize {
+        let open = fs::read_dir("/proc/self/fd").unwrap().flat_map(|it| fs::read_link(it?.path()));
+        open.filter(|it| it.starts_with(&self.root)).count()
     }
 
     fn restart(&mut self) {
@@ -34,6 +42,10 @@ impl Host {
         }
         self.version = self.engine.open(self.version.manifest().clone(), true).unwrap();
     }
+}
+
+fn copy(bytes: &[u8]) -> Bytes {
+    Bytes::from_slice(bytes)
 }
 
 fn key(number: u64) -> Bytes {
@@ -75,7 +87,7 @@ fn a_host_that_restarts_writes_the_same_files_and_reads_the_newest_values() {
         }
     }
     let trees: Vec<_> = fs::read_dir(&steady.engine.folders.scratch).unwrap().flatten().collect();
-    let left = fs::read_dir(trees[0].path().join("tables")).unwrap().count();
+    let left = fs::read_dir(trees[0].path()).unwrap().count();
     assert_eq!((trees.len(), left), (1, steady.version.manifest().files.len()));
     assert!(left < 20, "{left} files are not compacted");
 }
@@ -92,20 +104,167 @@ fn a_version_outlives_the_compaction_of_its_files_and_can_have_a_second_successo
     assert_eq!(again.manifest(), host.version.manifest());
 }
 
+/// Returns the length of the files that this has written and kept.
+fn apply(tree: &mut Tree, batch: &Batch) -> u64 {
+    let (first_new, flushed) = (tree.next_id, tree.flush(batch).unwrap());
+    tree.compact(&flushed).unwrap();
+    tree.files().filter(|(_, it)| it.table.id() >= first_new).map(|(_, it)| it.name.length).sum()
+}
+
+fn length_of(manifest: &Manifest) -> u64 {
+    manifest.files.iter().map(|it| it.length).sum()
+}
+
+/// A row of 100 bytes that does not compress.
+fn row(rng: &mut Rng) -> Vec<u8> {
+    (0..23).flat_map(|_| (rng.below(1 << 32) as u32).to_le_bytes()).collect()
+}
+
 #[test]
 fn the_work_after_one_flush_does_not_grow_with_the_tree() {
     let (host, mut rng) = (Host::new(), Rng::new(5, "tables"));
-    let layout = Layout::decode(&Manifest::default()).unwrap();
-    let (tree, _directory) = host.engine.open_tree(&layout, false, |_, _| Ok(())).unwrap();
-    for number in 0..150 {
-        let flushed = flush(&tree, &batch(&mut rng, 0..1 << 50, 2_000), number).unwrap();
-        let first_new = tree.next_table_id();
-        compact(&tree, flushed, 20_000..20_001).unwrap();
-        let version = tree.current_version();
-        let written = bytes_of(version.iter_tables().filter(|it| it.id() >= first_new));
-        assert!(written < 2 * u64::from(FIRST_LEVEL_RUNS) * flushed, "{number}: {written}");
-        assert!(version.l0().table_count() < FIRST_LEVEL_RUNS.into());
+    let mut tree = host.engine.open_tree(&Manifest::default(), false).unwrap();
+    let (mut flushed, mut total) = (0, 0);
+    for number in 0..200 {
+        let mut batch = Batch::default();
+        (0..400).for_each(|_| _ = batch.insert(&key(rng.below(1 << 50)), Some(&row(&mut rng))));
+        let written = apply(&mut tree, &batch);
+        (flushed, total) = (if number == 0 { written } else { flushed }, total + written);
+        assert!(written < 5 * YOUNG_RUNS_MAX as u64 * flushed, "{number}: {written}");
+        assert!(tree.young < YOUNG_RUNS_MAX && tree.runs.len() - tree.young <= 3);
     }
+    assert!(total < 7 * 200 * flushed, "each row was written {} times", total / 200 / flushed);
+}
+
+#[test]
+fn a_table_that_keeps_its_size_keeps_its_space() {
+    const ROWS: u64 = 4_000;
+    for (kind, has_filters) in [
+        ("queue", true),
+        ("queue", false),
+        ("removals", true),
+        ("removals", false),
+        ("updates", true),
+    ] {
+        let (host, mut rng) = (Host::new(), Rng::new(6, kind));
+        let mut tree = host.engine.open_tree(&Manifest::default(), has_filters).unwrap();
+        let (mut keys, mut batch, mut written) = (vec![None; ROWS as usize], Batch::default(), 0);
+        for number in 0..8 * ROWS {
+            let slot =
+                if kind == "queue" || number < ROWS { number % ROWS } else { rng.below(ROWS) };
+            let new = match kind {
+                "queue" => number,
+                "removals" => rng.below(1 << 50),
+                _ => slot,
+            };
+            keys[slot as usize].replace(new).inspect(|old| _ = batch.insert(&key(*old), None));
+            batch.insert(&key(new), Some(&row(&mut rng)));
+            if number % 500 == 499 {
+                written += apply(&mut tree, &std::mem::take(&mut batch));
+                let length = length_of(&tree.manifest().unwrap());
+                assert!(length < 250 * ROWS, "{kind}, after {number} rows: {length} bytes");
+            }
+        }
+        let times = written as f64 / (8 * 100 * ROWS) as f64;
+        assert!(times < if kind == "queue" { 1.7 } else { 4.0 }, "{kind}: written {times} times");
+        keys.sort_unstable();
+        let found = Arc::new(tree).rows(&[0]..&[1]).map(|it| it.unwrap().0);
+        assert!(found.eq(keys.into_iter().flatten().map(key)), "{kind}");
+    }
+}
+
+#[test]
+fn removed_rows_leave_no_file_marker_or_descriptor() {
+    let (mut host, mut rng) = (Host::new(), Rng::new(7, "tables"));
+    let (mut all, mut none) = (Batch::default(), Batch::default());
+    (0..5_000).for_each(|it| _ = all.insert(&key(2 * it), Some(&row(&mut rng))));
+    (0..12_000).for_each(|it| _ = none.insert(&key(it), None));
+    host.apply(&all);
+    assert_eq!(rows(&*host.version).unwrap().len(), 5_000);
+    assert!(host.open_files() > 10);
+    host.apply(&none);
+    assert_eq!((&host.version.manifest().files[..], host.open_files()), (&[][..], 0));
+    host.restart();
+    host.apply(&all);
+    assert_eq!(rows(&*host.version).unwrap().len(), 5_000);
+    host.version = host.engine.open(Manifest::default(), true).unwrap();
+    assert_eq!(host.open_files(), 0);
+}
+
+#[test]
+fn long_keys_take_little_more_than_their_length_and_hardly_any_memory() {
+    let (host, mut rng, mut batch) = (Host::new(), Rng::new(8, "tables"), Batch::default());
+    let tree = host.engine.open_tree(&Manifest::default(), true).unwrap();
+    for _ in 0..600 {
+        batch.insert(&(0..40).flat_map(|_| row(&mut rng)).collect::<Vec<_>>(), Some(&[]));
+    }
+    let mut writer = writer::RunWriter::new(&tree.home, 0, u64::MAX, 3_680);
+    for (key, _) in batch.iter() {
+        let entry =
+            lsm_tree::InternalValue::from_components(key, [], 0, lsm_tree::ValueType::Value);
+        writer.add(entry).unwrap();
+    }
+    let file = writer.finish().unwrap().remove(0);
+    let in_memory = [Some(file.table.regions.tli), file.table.regions.filter_tli];
+    let in_memory: u32 = in_memory.iter().flatten().map(|it| it.size()).sum();
+    assert!(file.name.length < file.bytes() * 5 / 4 && u64::from(in_memory) < file.bytes() / 100);
+}
+
+/// Members of format 8 let the library open and change their trees.
+#[test]
+fn the_library_continues_a_tree_and_the_space_of_its_removals_comes_back() {
+    let (mut host, mut rng, mut model) = (Host::new(), Rng::new(9, "tables"), BTreeMap::new());
+    for _ in 0..30 {
+        let batch = batch(&mut rng, 0..20_000, 1_000);
+        model.extend(batch.iter().map(|(key, value)| (copy(key), value.map(copy))));
+        host.apply(&batch);
+    }
+    host.restart();
+    let (own, directory) = (host.version.manifest().clone(), host.root.path().join("library"));
+    let (words, library) = own.bytes.split_at(16 * (1 + own.files.len()));
+    let mut words = words.as_chunks().0.iter().map(|it| u64::from_le_bytes(*it)).step_by(2);
+    let batches = words.next().unwrap();
+    fs::create_dir_all(directory.join("tables")).unwrap();
+    for (index, id) in words.enumerate() {
+        host.version.link(index, &directory.join(format!("tables/{id}"))).unwrap();
+    }
+    fs::write(directory.join("v0"), library).unwrap();
+    fs::write(directory.join("current"), [0; 25]).unwrap();
+    let config = lsm_tree::Config::new(&directory, Default::default(), Default::default());
+    let lsm_tree::AnyTree::Standard(tree) = config.open().unwrap() else { unreachable!() };
+    model.retain(|_, value| value.is_some());
+    assert_eq!(tree.len(SeqNo::MAX, None).unwrap(), model.len());
+    for removed in model.split_off(&key(2_000)).into_keys() {
+        tree.remove(&removed[..], batches);
+    }
+    tree.flush_active_memtable(SeqNo::MAX).unwrap();
+    tree.compact(Arc::new(lsm_tree::compaction::Leveled::default().with_l0_threshold(99)), 0)
+        .unwrap();
+
+    let (current, mut theirs) = (tree.current_version(), Manifest::default());
+    let mut words = vec![batches + 1, tree.next_table_id()];
+    for table in current.iter_tables() {
+        let bytes = fs::read(&*table.path).unwrap();
+        let [name, ending] =
+            [0, bytes.len() - 1024].map(|it| runtime::tables::identify(&bytes[it..]));
+        words.extend([table.id(), ending.checksum as u64]);
+        fs::write(host.root.path().join(name.name()), bytes).unwrap();
+        theirs.files.push(name);
+    }
+    theirs.bytes.extend(words.into_iter().flat_map(u64::to_le_bytes));
+    theirs.bytes.extend(fs::read(directory.join(format!("v{}", current.id()))).unwrap());
+    host.version = host.engine.open(theirs, true).unwrap();
+    for _ in 0..30 {
+        let found = rows(&*host.version).unwrap();
+        assert!(
+            found
+                .iter()
+                .map(|(key, it)| (key, Some(it)))
+                .eq(model.iter().map(|(key, it)| (key, it.as_ref())))
+        );
+        host.apply(&Batch::default());
+    }
+    assert!(length_of(host.version.manifest()) < length_of(&own) / 4);
 }
 
 #[test]
@@ -122,9 +281,7 @@ fn more_files_than_descriptors_are_read_with_a_tiny_cache() {
         let expected = (number % 3 != 1).then(|| key(number / 3));
         assert_eq!(host.version.get(&key(number)).unwrap(), expected);
     }
-    let open = fs::read_dir("/proc/self/fd").unwrap().flat_map(|it| fs::read_link(it?.path()));
-    let open = open.filter(|it| it.starts_with(&host.root)).count();
-    assert!(open < DESCRIPTORS_MAX + 30, "{open}");
+    assert!(host.open_files() < DESCRIPTORS_MAX + 30, "{}", host.open_files());
 }
 
 #[test]
@@ -162,7 +319,7 @@ fn a_compaction_does_not_copy_damage_into_new_files() {
     let mut bytes = fs::read(&path).unwrap();
     bytes[10_000] ^= 1;
     fs::write(path, bytes).unwrap();
-    let mut batches = (0..FIRST_LEVEL_RUNS).map(|_| batch(&mut rng, 0..9_000, 100));
+    let mut batches = (0..YOUNG_RUNS_MAX).map(|_| batch(&mut rng, 0..9_000, 100));
     let result = batches.try_fold(Arc::clone(&host.version), |version, it| version.apply(&it));
     assert_eq!(result.err().map(|it| it.kind()), Some(io::ErrorKind::InvalidData));
 }
