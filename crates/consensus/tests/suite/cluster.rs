@@ -118,6 +118,12 @@ fn members_that_elect_while_their_services_load_keep_the_invariants() {
 }
 
 #[test]
+fn two_members_that_vote_for_each_other_do_not_refuse_each_leader_of_the_others() {
+    assert_eq!(run_with_corruption(179_921_736_201_692, 5, Rules::default(), 3_000).1, None);
+    assert_eq!(run_with_slow_loads(179_921_736_200_159, 5, Rules::default(), 3_000).1, None);
+}
+
+#[test]
 fn a_cluster_without_faults_elects_once_and_serves() {
     let mut world = World::new(7, 3, Rules::default());
     world.workload = true;

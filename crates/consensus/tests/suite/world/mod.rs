@@ -545,6 +545,11 @@ impl World {
         let target = self.check.committed.len() + 20;
         while self.step < until && self.check.violation.is_none() {
             self.run_step();
+            // Most runs converge without reports of progress. But only with them does a candidate
+            // skip the terms in which two others keep voting for each other.
+            if until - self.step < steps / 2 {
+                self.send_plain_reports();
+            }
             let runs = |node: &&Node| node.restart_at != u64::MAX;
             let is_done = self.nodes.iter().filter(runs).all(|node| {
                 node.core.as_ref().is_some_and(|core| {

@@ -6,6 +6,22 @@ use wire::cluster::progress::{HAS_SERVED, ProgressReport};
 use super::World;
 
 impl World {
+    /// Tells each member that the others run, and have no leader.
+    pub fn send_plain_reports(&mut self) {
+        let now = self.now();
+        let running: Vec<_> =
+            (0..self.nodes.len()).filter(|it| self.nodes[*it].core.is_some()).collect();
+        for (&to, &from) in running.iter().flat_map(|to| running.iter().map(move |from| (to, from)))
+        {
+            let report = ProgressReport {
+                leader_member_id: -1,
+                ..crate::progress::report(MemberId(from as i32))
+            };
+            let core = self.nodes[to].core.iter_mut().filter(|_| to != from);
+            core.for_each(|it| it.handle(now, Input::Progress(report)));
+        }
+    }
+
     /// Delays the start of the service of a node that has just started.
     pub fn delay_load(&mut self, index: usize) {
         if self.load_steps_max > 0 && self.dice.one_in(2) {
