@@ -160,6 +160,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+      - alert: CoracleFull
+        expr: max by (cluster_id, service_id) (coracle_service_full) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} refuses growth: a member is short of disk or memory"
       - alert: CoracleQuotaFilling
         expr: max by (cluster_id, service_id) (coracle_service_quota_fill_percent) >= 80
         labels: {severity: warning}

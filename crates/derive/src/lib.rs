@@ -48,7 +48,7 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
     };
     let mut generics = input.generics.clone();
     let (mut names, mut stored, mut rebuilt) = (Vec::new(), Vec::new(), Vec::new());
-    let mut unstored = Vec::new();
+    let (mut unstored, mut visits) = (Vec::new(), Vec::new());
     for (field, member) in body.fields.iter().zip(body.fields.members()) {
         let (mut name, mut rebuild) = (quote!(#member).to_string(), None::<ExprPath>);
         for attribute in field.attrs.iter().filter(|it| it.path().is_ident("state")) {
@@ -73,6 +73,7 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
         } else if names.contains(&name) {
             return Err(Error::new(field.span(), format!("two fields have the name {name}")));
         } else {
+            visits.push(visit(stored.len(), field, &member));
             stored.push(access);
             names.push(name);
             // So a parameter can stand for any kind of table.
@@ -88,6 +89,9 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
         impl #parameters ::coracle::typed::State for #name #arguments #bounds {
             const FIELDS: &'static [::coracle::typed::Field<Self>] = &[#(#stored),*];
             const REBUILT: &'static [::coracle::typed::Field<Self>] = &[#(#unstored),*];
+            fn visit_fields(&self, _visitor: &mut impl ::coracle::typed::derived::Visit<Self>) {
+                #(#visits)*
+            }
             fn rebuild_fields(&mut self) { #(#rebuilt)* }
             fn implements_reports() -> ::core::primitive::bool {
                 use ::coracle::typed::derived::Fallback as _;
@@ -108,6 +112,12 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
             }
         }
     })
+}
+
+/// An error points at the type of the field.
+fn visit(index: usize, field: &Field, member: &syn::Member) -> TokenStream {
+    let (visitor, state) = (quote!(_visitor), quote!(self));
+    quote_spanned!(field.ty.span() => #visitor.visit(#index, &#state.#member);)
 }
 
 fn data(mut input: DeriveInput) -> Result<TokenStream> {

@@ -73,6 +73,11 @@ impl Files for OsFiles {
         Some(Arc::new(crate::tables::LsmEngine::new(folders, cache_bytes)))
     }
 
+    fn memory_use(&self) -> Option<[u64; 2]> {
+        let nearest = crate::memory_use::MemoryUse::of_process(std::process::id().into())?;
+        Some([nearest.used_bytes, nearest.limit_bytes])
+    }
+
     fn open_for_reading(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(OsFile(fs::File::open(path)?)))
     }

@@ -28,8 +28,26 @@ pub fn raise_open_file_limit() {
     open_files_max();
 }
 
-/// Raises that limit, and returns it.
-pub fn open_files_max() -> usize {
+/// How the parts of a node share the limit of open files.
+#[derive(Clone, Copy, Debug)]
+pub struct OpenFiles {
+    /// For the files that tables on disk keep open.
+    pub tables: usize,
+    /// For the connections of a gateway. Driver, archive and monitor have the rest.
+    pub gateway: usize,
+}
+
+impl OpenFiles {
+    /// Raises the limit first.
+    #[must_use]
+    pub fn shares() -> Self {
+        let limit = open_files_max();
+        let (tables, rest) = ((limit / 8).min(4096), (limit / 8).max(limit.min(1024) * 3 / 8));
+        Self { tables, gateway: limit - tables - rest }
+    }
+}
+
+fn open_files_max() -> usize {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is valid for a write.
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } == 0 {

@@ -157,6 +157,12 @@ pub trait Files: Send + Sync {
         None
     }
 
+    /// How many bytes of memory count against the nearest limit of this process, and that limit.
+    /// Blocks.
+    fn memory_use(&self) -> Option<[u64; 2]> {
+        None
+    }
+
     /// Whether the page cache uses large folios for the files in this directory. A large folio is a
     /// group of pages that are allocated as one. With large folios, one long write takes less CPU
     /// time than several short ones. Hosts that cannot tell return false.

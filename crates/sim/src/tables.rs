@@ -1,7 +1,8 @@
 //! Stands in for the storage library of tables on disk, which cannot use a simulated disk.
 //!
-//! As there, each batch becomes a file, files are merged, and damage shows when a file is read. A
-//! file stays in memory until a snapshot names it, since no restart could find it before.
+//! As there, each batch becomes a file, files are merged, removed rows go in later steps, and
+//! damage shows when a file is read. A file stays in memory until a snapshot names it, since no
+//! restart could find it before.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,14 +13,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use runtime::files::{Files, write_all_at};
 use runtime::tables::{
-    Batch, Bytes, Engine, Manifest, Rows, TableFile, Version, damaged, identify,
+    Batch, Bytes, Engine, Entries, Manifest, TableFile, Version, damaged, identify,
 };
 
 /// One of so many look-ups misses the cache.
 const READS_PER_MISS: usize = 64;
 
 /// Values, and `None` for each removed key.
-type Entries = BTreeMap<Bytes, Option<Bytes>>;
+type Rows = BTreeMap<Bytes, Option<Bytes>>;
 
 #[derive(Clone)]
 pub(crate) struct SimEngine {
@@ -37,7 +38,7 @@ struct SimVersion {
 }
 
 struct Run {
-    rows: Entries,
+    rows: Rows,
     /// Whether it shares its bytes with the file on the shelf, as a hard link does.
     is_linked: AtomicBool,
 }
@@ -79,19 +80,27 @@ impl Version for SimVersion {
         Ok(self.runs.iter().rev().find_map(|run| run.rows.get(key)).cloned().flatten())
     }
 
-    fn range(&self, range: Range<&[u8]>) -> Rows {
+    fn range(&self, range: Range<&[u8]>) -> Entries {
         let bounds = (Bound::Included(range.start), Bound::Excluded(range.end));
-        let mut all = Entries::new();
+        let mut all = Rows::new();
         let rows = self.runs.iter().flat_map(|run| run.rows.range::<[u8], _>(bounds));
         all.extend(rows.map(|(key, value)| (key.clone(), value.clone())));
-        Box::new(all.into_iter().filter_map(|(key, value)| Some(Ok((key, value?)))))
+        Box::new(all.into_iter().map(Ok))
     }
 
     fn apply(&self, batch: &Batch) -> io::Result<Arc<dyn Version>> {
         let (mut next, copy) = (self.clone(), Bytes::from_slice);
-        let mut run: Entries =
-            batch.iter().map(|(key, value)| (copy(key), value.map(copy))).collect();
-        while let Some(older) = next.runs.pop_if(|it| it.rows.len() <= 2 * run.len()) {
+        if batch.is_empty() && !self.is_due() {
+            return Ok(Arc::new(next));
+        }
+        let mut run: Rows =
+            batch.sorted().iter().map(|(key, value)| (copy(key), value.map(copy))).collect();
+        // A step merges the two newest files.
+        let count = next.runs.len().saturating_sub(if batch.is_empty() { 2 } else { 0 });
+        while let Some(older) = {
+            let is_forced = next.runs.len() > count;
+            next.runs.pop_if(|it| is_forced || it.rows.len() <= 2 * run.len())
+        } {
             next.manifest
                 .files
                 .pop()
@@ -100,6 +109,10 @@ impl Version for SimVersion {
             let newer = std::mem::replace(&mut run, older.rows.clone());
             run.extend(newer);
         }
+        run.retain(|_, value| value.is_some() || !next.runs.is_empty());
+        if run.is_empty() {
+            return Ok(Arc::new(next));
+        }
         let file = identify(&encode(&run));
         if self.engine.files.usable_space(Path::new("/"))? < file.length {
             return Err(io::ErrorKind::StorageFull.into());
@@ -107,6 +120,15 @@ impl Version for SimVersion {
         next.manifest.files.push(file);
         next.runs.push(Arc::new(Run { rows: run, is_linked: false.into() }));
         Ok(Arc::new(next))
+    }
+
+    fn is_due(&self) -> bool {
+        let values = || self.runs.iter().flat_map(|it| it.rows.values());
+        8 * values().filter(|it| it.is_none()).count() > values().count()
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.manifest.files.iter().map(|it| it.length).sum()
     }
 
     fn manifest(&self) -> &Manifest {
@@ -123,7 +145,7 @@ impl Version for SimVersion {
 }
 
 /// Each key and each value follows its length, which is -1 for a removal.
-fn encode(run: &Entries) -> Vec<u8> {
+fn encode(run: &Rows) -> Vec<u8> {
     let mut bytes = Vec::new();
     for part in run.iter().flat_map(|(key, value)| [Some(&key[..]), value.as_deref()]) {
         bytes.extend(part.map_or(-1, |it| it.len() as i32).to_le_bytes());
@@ -132,7 +154,7 @@ fn encode(run: &Entries) -> Vec<u8> {
     bytes
 }
 
-fn decode(mut bytes: &[u8]) -> Entries {
+fn decode(mut bytes: &[u8]) -> Rows {
     let mut part = || {
         let length = i32::from_le_bytes(*bytes.split_off(..4)?.first_chunk()?);
         bytes.split_off(..usize::try_from(length).ok()?).map(Bytes::from_slice)

@@ -19,6 +19,8 @@ pub use crate::data::reader::{Fault, Fields, Input, Key, Read, Tagging, Variant}
 pub use crate::data::record::copy_by_encoding;
 use crate::data::record::encoded;
 pub use crate::data::schema::{FieldLayout, Layout, Schema, Style, Types, VariantLayout};
+pub use crate::state::Visit;
+pub use crate::state::disk::build::Shape;
 
 /// What a type can do of which the derive knows nothing. Where a bound does not hold, the function
 /// of [`Fallback`] is called.

@@ -29,9 +29,10 @@ pub(crate) struct Arguments {
     member: MemberSelector,
     #[command(flatten)]
     remote: RemoteFlags,
-    /// How many seconds to wait until the request is committed.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    timeout: u32,
+    /// How many seconds to wait until the request is committed. By default 60, and a day for a
+    /// switch, since the leader gives that up if it does not advance.
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u32>,
 }
 
 #[derive(clap::Args)]
@@ -54,7 +55,9 @@ struct Answer {
 
 impl Arguments {
     fn execute(&self, request: Request) -> Result<Answer, Failure> {
-        execute(&self.member, &self.remote, request, Nanos::from_secs(self.timeout.into()))
+        let default = if matches!(request, Request::Switch(_)) { 24 * 3600 } else { 60 };
+        let timeout = Nanos::from_secs(self.timeout.unwrap_or(default).into());
+        execute(&self.member, &self.remote, request, timeout)
     }
 }
 

@@ -17,10 +17,14 @@ pub(crate) struct Arguments {
     /// Switch to these rules, if all members have them and succeed in a rehearsal of the migration.
     #[arg(long, value_name = "RULES", value_parser = clap::value_parser!(i32).range(1..))]
     switch: Option<i32>,
+    /// End a switch for which the members still prepare their tables, and free what they built.
+    #[arg(long, conflicts_with = "switch")]
+    cancel: bool,
 }
 
-pub(crate) fn run(Arguments { request, switch }: &Arguments) -> Result<(), Failure> {
-    super::run(request, switch.map_or(Request::Rules, Request::Switch))
+pub(crate) fn run(Arguments { request, switch, cancel }: &Arguments) -> Result<(), Failure> {
+    let other = if *cancel { Request::CancelSwitch } else { Request::Rules };
+    super::run(request, switch.map_or(other, Request::Switch))
 }
 
 /// Finds the reason for a refusal among the member's new errors.

@@ -4,7 +4,7 @@
 
 use wire::cluster::TimeUnit;
 use wire::cluster::feed::FeedTail;
-use wire::cluster::files::FileMessage;
+use wire::cluster::files::{FileMessage, TableVersion};
 use wire::cluster::fingerprint::SnapshotFingerprint;
 use wire::cluster::snapshot::{
     ClientSession, SNAPSHOT_TYPE_SERVICE, SnapshotMark, SnapshotMarker, SnapshotRecord,
@@ -16,8 +16,14 @@ use crate::host::session::Session;
 use crate::interface::service::ClusterSessionId;
 use crate::snapshot::{PendingSnapshot, SnapshotWriter};
 
-/// Writes the container's part of a snapshot.
-pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
+/// Fits into a message of the shortest term.
+const MANIFEST_PIECE_LENGTH: usize = 4096;
+
+/// The records that follow the list of files, which may be known only after later events.
+pub(crate) struct Ending(Option<SnapshotFingerprint>, SnapshotMarker);
+
+/// Writes the container's part of a snapshot, up to the list of files.
+pub(crate) fn begin(host: &Host, pending: &mut PendingSnapshot) -> Ending {
     let mut writer = SnapshotWriter::new(pending);
     let marker = |mark| SnapshotMarker {
         type_id: SNAPSHOT_TYPE_SERVICE,
@@ -44,13 +50,28 @@ pub(crate) fn write(host: &Host, pending: &mut PendingSnapshot) {
     let (stretches, timeline) = host.timeline.records(host.event.time);
     stretches.for_each(|record| write_message(&mut writer, &record));
     timeline.iter().for_each(|record| write_message(&mut writer, record));
-    host.files.write(|record| match record {
-        FileMessage::SnapshotFileList(it) => write_message(&mut writer, it),
-        FileMessage::SnapshotFile(it) => write_message(&mut writer, it),
-        _ => {}
-    });
-    host.gate.record().iter().for_each(|record| write_message(&mut writer, record));
-    write_message(&mut writer, &marker(SnapshotMark::End));
+    Ending(host.gate.record(), marker(SnapshotMark::End))
+}
+
+impl Ending {
+    pub(crate) fn write(self, host: &Host, pending: &mut PendingSnapshot) {
+        let (mut writer, Self(gate, marker)) = (SnapshotWriter::new(pending), self);
+        host.files.write(|record| match record {
+            FileMessage::SnapshotFileList(it) => write_message(&mut writer, it),
+            FileMessage::SnapshotFile(it) => write_message(&mut writer, it),
+            _ => {}
+        });
+        for ((hash, has_filters), manifest) in &host.versions {
+            for (index, manifest) in manifest.chunks(MANIFEST_PIECE_LENGTH).enumerate() {
+                let (log_position, hash) = (marker.log_position, hash.cast_signed());
+                let (has_filters, is_first) = (*has_filters, index == 0);
+                let piece = TableVersion { log_position, hash, has_filters, is_first, manifest };
+                write_message(&mut writer, &piece);
+            }
+        }
+        gate.iter().for_each(|record| write_message(&mut writer, record));
+        write_message(&mut writer, &marker);
+    }
 }
 
 fn write_message<'a>(writer: &mut SnapshotWriter<'_>, message: &impl Message<'a>) {
@@ -207,7 +228,7 @@ mod tests {
             assert!(host.sessions.open(ClusterSessionId(id), session));
         }
         let mut pending = PendingSnapshot::default();
-        write(&host, &mut pending);
+        begin(&host, &mut pending).write(&host, &mut pending);
         pending.messages().map(<[u8]>::to_vec).collect()
     }
 
@@ -234,7 +255,7 @@ mod tests {
             host
         };
         let mut pending = PendingSnapshot::default();
-        write(&host(0), &mut pending);
+        begin(&host(0), &mut pending).write(&host(0), &mut pending);
         let marker = pending.messages().next().unwrap();
         // Versions 0.255.255 and 1.0.0.
         assert!(read(&mut host(0xffff), LoadProgress::Start, marker).is_ok());

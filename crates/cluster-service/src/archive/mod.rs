@@ -13,7 +13,7 @@ use wire::cluster::retention::{RECORD_RATE_KEY, SNAPSHOT_OF_KEY};
 use wire::position::StreamId;
 use wire::uri::ChannelUri;
 
-use self::container_part::LoadProgress;
+use self::container_part::{Ending, LoadProgress};
 use self::playback::Playback;
 use self::progress_limit::ProgressLimit;
 use crate::config::Config;
@@ -155,6 +155,8 @@ pub(crate) struct SnapshotRecording {
 struct Writing {
     publication: ExclusivePublication,
     pending: PendingSnapshot,
+    /// Until the files of the tables are durable.
+    ending: Option<Ending>,
     splitter: Splitter,
     /// Whether the service has begun to write its part. Before that, the container's own records
     /// are sent.
@@ -185,6 +187,11 @@ impl SnapshotRecording {
         })
     }
 
+    /// Whether it has yet to list the files.
+    pub(crate) fn awaits_files(&self) -> bool {
+        self.writing.as_ref().is_none_or(|(writing, _)| writing.ending.is_some())
+    }
+
     /// The id of the recording, until the service begins to write.
     pub(crate) fn unbegun_id(&self) -> Option<i64> {
         let (_, recorded) = self.writing.as_ref().filter(|(writing, _)| !writing.has_begun)?;
@@ -196,7 +203,7 @@ impl SnapshotRecording {
     pub(crate) fn poll(
         &mut self,
         handle: &Handle,
-        host: &mut Host,
+        (host, has_files): (&mut Host, bool),
         now: Now,
     ) -> Result<Result<i64, Work>, String> {
         let (archive, work) = self.archive.poll(now)?;
@@ -205,7 +212,10 @@ impl SnapshotRecording {
             self.start.on_signal(&signal);
         }
         let done = if let Some((writing, recorded)) = &mut self.writing {
-            let done = writing.step(host, now)?;
+            if let Some(ending) = writing.ending.take_if(|_| has_files) {
+                ending.write(host, &mut writing.pending);
+            }
+            let done = if has_files { writing.step(host, now)? } else { 0 };
             let position = recorded
                 .get(handle)
                 .ok_or("the recording ended early: the disk may be full or failing")?;
@@ -223,7 +233,7 @@ impl SnapshotRecording {
             self.writing = stream.map(|(stream, recorded)| (Writing::new(stream, host), recorded));
             usize::from(self.start.id() != request)
         };
-        let Some(deadline) = self.limit.on_pass(done > 0, now) else {
+        let Some(deadline) = self.limit.on_pass(done > 0 || !has_files, now) else {
             return Err("timed out waiting for the archive to record the snapshot".to_string());
         };
         Ok(Err(work.and(Work::done(done)).due(deadline).due(self.start.due())))
@@ -233,11 +243,12 @@ impl SnapshotRecording {
 impl Writing {
     fn new(publication: ExclusivePublication, host: &Host) -> Box<Self> {
         let mut pending = PendingSnapshot::default();
-        container_part::write(host, &mut pending);
+        let ending = Some(container_part::begin(host, &mut pending));
         let empty_write_limit = ProgressLimit::new(EMPTY_WRITE_TIMEOUT);
         Box::new(Self {
             publication,
             pending,
+            ending,
             splitter: Splitter::default(),
             has_begun: false,
             is_complete: false,

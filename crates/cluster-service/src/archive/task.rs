@@ -36,6 +36,8 @@ pub(crate) struct SnapshotTask {
     pub(crate) position: Position,
     /// False for a follower or a standby that takes it alone.
     pub(crate) is_by_all: bool,
+    /// Whether the service may go on meanwhile, until it was asked to.
+    pub(crate) may_freeze: bool,
     started: Nanos,
     stage: Stage,
     /// Limit of the recording in bytes per second; 0 means no limit.
@@ -44,7 +46,8 @@ pub(crate) struct SnapshotTask {
 }
 
 enum Stage {
-    /// Waits until the files that it names are durable.
+    /// Waits until the files that it names are durable. If the service can go on meanwhile, the
+    /// stage `Recording` waits for those of its tables.
     AwaitingFiles,
     /// The service writes the rest of a failed snapshot.
     Finishing(Finishing, AfterFinishing),
@@ -74,7 +77,15 @@ pub(crate) enum Progress {
 impl SnapshotTask {
     pub(crate) const fn new(position: Position, rate: i64, now: Now) -> Self {
         let (started, stage) = (now.mono, Stage::AwaitingFiles);
-        Self { position, is_by_all: true, started, stage, rate, is_cancelled: false }
+        Self {
+            position,
+            is_by_all: true,
+            may_freeze: false,
+            started,
+            stage,
+            rate,
+            is_cancelled: false,
+        }
     }
 
     /// Makes the snapshot fail, without recording any more of it.
@@ -82,8 +93,12 @@ impl SnapshotTask {
         self.is_cancelled = true;
     }
 
-    pub(crate) const fn awaits_files(&self) -> bool {
-        matches!(self.stage, Stage::AwaitingFiles)
+    pub(crate) const fn has_begun(&self) -> bool {
+        !matches!(self.stage, Stage::AwaitingFiles)
+    }
+
+    pub(crate) fn awaits_files(&self) -> bool {
+        !self.has_begun() || matches!(&self.stage, Stage::Recording(it) if it.awaits_files())
     }
 
     /// The id of the recording, until the service begins to write.
@@ -136,7 +151,9 @@ impl SnapshotTask {
             Stage::Recording(recording) if self.is_cancelled => {
                 stage_after_failure(*recording, host, CANCELLED.to_string(), now)
             }
-            Stage::Recording(mut recording) => match recording.poll(handle, host, now) {
+            Stage::Recording(mut recording) => match are_files_durable
+                .and_then(|has_files| recording.poll(handle, (host, has_files), now))
+            {
                 Ok(Ok(recording_id)) => return Progress::Recorded(recording_id),
                 // The snapshot is not complete yet.
                 Ok(Err(work)) => {

@@ -475,7 +475,12 @@ impl Active {
         }
         cycle.host.sessions.send_released();
         let limit = Position(self.commit.get() + self.beyond_commit);
+        let began =
+            (self.is_typed && limit > reader.position()).then(|| cycle.ports.files.io_time());
         let progress = reader.poll(limit, cycle.host, cycle.link, cycle.handle)?;
+        if let Some(began) = began {
+            cycle.host.busy_time = cycle.host.busy_time + (cycle.ports.files.io_time() - began);
+        }
         if progress.is_snapshot_due && !reader.join.is_standby {
             self.begin_snapshot(0, cycle, now)?;
         }

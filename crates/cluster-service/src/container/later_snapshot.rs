@@ -143,7 +143,7 @@ impl Container {
         let mut host = Host::new(service, &self.config);
         host.set_aeron(running.handle.clone());
         if let Some(tables) = &running.files.tables {
-            host.open_store(&*self.ports.files, tables.folders.clone(), true);
+            host.open_store(&self.ports.files, tables.folders.clone(), true);
         }
         host.gate = Gate::new(self.host.gate.build(), None);
         host.event.position = Position(request.log_position);

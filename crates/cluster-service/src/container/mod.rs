@@ -242,6 +242,7 @@ impl Container {
             self.host.damage().into_iter().for_each(|it| tables.shelf.suspect(&it.suspects));
         }
         let earlier = std::mem::replace(&mut self.host, Host::new(service, &self.config));
+        self.host.last_build = Some(earlier.gate.build()).filter(|_| earlier.has_joined_live);
         (self.host.gate, self.host.receipts) =
             (Gate::new(earlier.gate.build(), None), earlier.receipts);
         self.earlier_receipt = None;
@@ -309,7 +310,10 @@ impl Container {
         let served = served.and(self.keep_tables(running, now));
         self.events.on_pass(running.stage.activity(), self.host.event.role, now);
         self.record_pending_errors(&mut running.counters, now);
-        if client_work.done > 0 || !matches!(running.stage, Stage::Active(_)) {
+        if client_work.done > 0
+            || running.files.is_sending()
+            || !matches!(running.stage, Stage::Active(_))
+        {
             running.full_pass_timer.on_rare_event(now);
         }
         let work = client_work.and(work).and(served);

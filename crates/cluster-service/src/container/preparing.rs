@@ -68,7 +68,7 @@ impl Container {
         self.host.set_aeron(handle.clone());
         self.client.set(client);
         if let Some(tables) = &self.tables {
-            self.host.open_store(&*self.ports.files, tables.folders.clone(), true);
+            self.host.open_store(&self.ports.files, tables.folders.clone(), true);
         }
         self.phase = Phase::Running(Box::new(Running {
             handle,

@@ -21,8 +21,10 @@ use crate::link::stream::Stream;
 use crate::tables::Tables;
 
 const FRAGMENT_LIMIT: usize = 16;
-/// Members, standbys and backups that are answered at the same time. Others ask again.
+/// The files that members, standbys and backups get at the same time. Others ask again.
 const ASKERS_MAX: usize = 16;
+/// The files of tables have no rate. The log is read again after this many pieces for each asker.
+const PIECES_PER_PASS: usize = 4;
 const TERM_LENGTH: i32 = 1 << 20;
 const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
 /// An answer is given up if it makes no progress for this long.
@@ -53,6 +55,7 @@ struct Asker {
 
 struct Answer {
     correlation_id: i64,
+    kind: FileKind,
     name: String,
     reading: Option<Task<Stored>>,
     status: PieceStatus,
@@ -73,7 +76,12 @@ impl SnapshotFiles {
         }
     }
 
-    /// Answers requests, at the rate of the feed.
+    /// Whether a file of a table is on its way, so that each pass should be a full one.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.askers.iter().any(Asker::gets_table)
+    }
+
+    /// Answers requests. Those for events get the rate of the feed.
     pub(crate) fn serve(
         &mut self,
         (config, handle): (&Config, &Handle),
@@ -95,17 +103,21 @@ impl SnapshotFiles {
         }
         let (mut work, rate) = (Work::done(received.len()), config.feed_rate.max(1 << 20));
         self.askers.retain_mut(|asker| {
-            match asker.send(&mut self.buffer, now >= self.next_piece, now) {
-                Ok(None) => {}
-                Ok(Some(length)) => {
-                    let pause = Nanos(length as i64 * 1_000_000_000 / rate);
-                    self.next_piece = self.next_piece.max(now - BURST) + pause;
-                    work = work.and(Work::done(1));
+            let is_table = asker.gets_table();
+            for _ in 0..if is_table { PIECES_PER_PASS } else { 1 } {
+                match asker.send(&mut self.buffer, is_table || now >= self.next_piece, now) {
+                    Ok(None) => break,
+                    Ok(Some(_)) if is_table => {}
+                    Ok(Some(length)) => {
+                        let pause = Nanos(length as i64 * 1_000_000_000 / rate);
+                        self.next_piece = self.next_piece.max(now - BURST) + pause;
+                    }
+                    Err(error) => {
+                        errors.extend(error);
+                        return false;
+                    }
                 }
-                Err(error) => {
-                    errors.extend(error);
-                    return false;
-                }
+                work = work.and(Work::done(1));
             }
             work = work.due(match asker.answer {
                 Some(_) => now + POLL_INTERVAL,
@@ -148,7 +160,7 @@ impl SnapshotFiles {
         };
         let (bytes, offset) = (Vec::new(), usize::try_from(offset).unwrap_or(0));
         let asker = &mut self.askers[index];
-        asker.answer = Some(Answer { correlation_id, name, reading, status, bytes, offset });
+        asker.answer = Some(Answer { correlation_id, kind, name, reading, status, bytes, offset });
         asker.last_progress = now;
     }
 
@@ -166,6 +178,10 @@ impl SnapshotFiles {
 }
 
 impl Asker {
+    fn gets_table(&self) -> bool {
+        self.answer.as_ref().is_some_and(|it| it.kind == FileKind::Table)
+    }
+
     /// Returns the length of the piece that was sent. An error ends the stream, and may have a
     /// message for the error log.
     fn send(

@@ -3,38 +3,31 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use runtime::tables::{Batch, Bytes, KEY_LENGTH_MAX};
+use wire::position::Position;
 
-use super::store::{Flush, Input, Store};
+use super::flush::Flush;
+use super::gaps::Gaps;
+use super::{Store, meter};
 use crate::hash::StateHasher;
 
-/// What an entry of a buffer takes besides its bytes.
-const ENTRY_BYTES: usize = 32;
-/// The room that a journal keeps after a large command, in entries.
-const KEPT_CAPACITY: usize = 1 << 12;
-/// So many new rows enter the buffer together.
-const BACKLOG_MAX: usize = 64;
-
 /// A sorted map of bytes. Each key begins with the byte 0, so that it is not empty and that each
-/// range has an end. A clone shares all rows.
+/// range has an end. A clone shares all rows but those in the buffer.
 ///
 /// If the disk fails, a read unwinds, and the [`Store`] counts as damaged.
 pub struct DiskMap {
-    pub(super) buffer: Arc<Batch>,
-    /// New rows that count as part of the buffer, but are not sorted into it yet. The rows of an
-    /// index go to random places, which are loaded much faster together.
-    pub(super) backlog: Vec<(Bytes, Bytes)>,
-    /// Whether the buffer may have the entry of a removed key, which a new row would replace.
-    has_removals: bool,
+    pub(super) buffer: Batch,
     /// The oldest first, each with the version that includes it.
     pub(super) sealed: VecDeque<(Arc<Batch>, Arc<Flush>)>,
     /// The written version before them.
     pub(super) base: Option<Arc<Flush>>,
     pub(super) sums: Sums,
     pub(super) has_filters: bool,
-    journal: Option<Journal>,
+    pub(super) gaps: Mutex<Gaps>,
+    checkpoint: Option<Sums>,
+    watch: Option<Box<Watch>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,15 +35,16 @@ pub(super) struct Sums {
     pub(super) hash: u64,
     pub(super) rows: u64,
     pub(super) bytes: u64,
-    /// The memory of the buffer. It depends only on the buffer's content.
-    pub(super) buffered: usize,
+    /// The bytes of the rows outside of the buffer that it replaces or removes.
+    pub(super) hidden_bytes: u64,
 }
 
-#[derive(Default)]
-struct Journal {
-    /// The entry of a key in the buffer before each change.
-    entries: Vec<(Bytes, Option<Option<Bytes>>)>,
-    sums: Sums,
+/// The rows of a map that have changed since [`DiskMap::watch`].
+pub struct Watch {
+    /// As it was given.
+    pub id: usize,
+    /// Each with the value that it had then.
+    pub earlier: Batch,
 }
 
 // What clones share is immutable or behind locks.
@@ -61,8 +55,9 @@ impl DiskMap {
     /// Without filters it is meant only for ranges.
     #[must_use]
     pub fn new(has_filters: bool) -> Self {
-        let (buffer, backlog, has_removals, sealed, base, sums, journal) = Default::default();
-        Self { buffer, backlog, has_removals, sealed, base, sums, has_filters, journal }
+        let (sealed, base, sums, gaps, checkpoint, watch) = Default::default();
+        let buffer = Batch::new(has_filters);
+        Self { buffer, sealed, base, sums, has_filters, gaps, checkpoint, watch }
     }
 
     /// What a row adds to [`Self::hash`].
@@ -84,6 +79,12 @@ impl DiskMap {
         (self.sums.rows, self.sums.bytes)
     }
 
+    /// As it was created.
+    #[must_use]
+    pub const fn has_filters(&self) -> bool {
+        self.has_filters
+    }
+
     /// Whether any rows have left the buffer.
     #[must_use]
     pub fn has_files(&self) -> bool {
@@ -93,14 +94,17 @@ impl DiskMap {
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Bytes> {
-        if let Some((_, value)) = self.backlog.iter().find(|it| it.0[..] == *key) {
-            return Some(value.clone());
-        }
         if let Some(value) = self.batches().find_map(|it| it.get(key)) {
             return value.map(Bytes::from_slice);
         }
         let base = self.base.as_ref().filter(|_| key.len() <= KEY_LENGTH_MAX)?;
-        base.version()?.get(key).unwrap_or_else(|error| base.fail(&error))
+        let mut attempts = 0;
+        loop {
+            match base.version()?.get(key) {
+                Ok(value) => return value,
+                Err(error) => base.prepare_retry(&error, &mut attempts),
+            }
+        }
     }
 
     /// Sets or removes a row. The caller knows its `old` value, often without a read.
@@ -109,87 +113,65 @@ impl DiskMap {
         if old == new {
             return;
         }
-        let Sums { hash, rows, bytes, .. } = &mut self.sums;
+        let Sums { hash, rows, bytes, hidden_bytes } = &mut self.sums;
         for (value, sign) in old.map(|it| (it, u64::MAX)).into_iter().chain(new.map(|it| (it, 1))) {
             *hash = hash.wrapping_add(sign.wrapping_mul(Self::hash_of_row(key, value)));
             *rows = rows.wrapping_add(sign);
             *bytes = bytes.wrapping_add(sign.wrapping_mul((key.len() + value.len()) as u64));
         }
-        let earlier = match (old, new) {
-            (None, Some(value)) if !self.has_filters && !self.has_removals => {
-                self.add_to_backlog(key, value);
-                None
-            }
-            _ => self.set_entry(key, (new.is_some() || self.has_files()).then_some(new)),
-        };
-        match &mut self.journal {
-            Some(journal) => journal.entries.push((Bytes::from_slice(key), earlier)),
-            None => Store::spill(self),
+        meter::add_entry(key.len() + new.map_or(0, <[u8]>::len));
+        let is_added = self.buffer.insert(key, new);
+        match old {
+            Some(old) if is_added => *hidden_bytes += (key.len() + old.len()) as u64,
+            Some(_) => {}
+            None => self.gaps.get_mut().unwrap_or_else(PoisonError::into_inner).split_at(key),
         }
-    }
-
-    fn add_to_backlog(&mut self, key: &[u8], value: &[u8]) {
-        self.sums.buffered += entry_size(key, Some(value));
-        self.backlog.push((Bytes::from_slice(key), Bytes::from_slice(value)));
-        if self.backlog.len() == BACKLOG_MAX {
-            self.sort_in_backlog();
+        if let Some(watch) = self.watch.as_mut().filter(|it| it.earlier.get(key).is_none()) {
+            watch.earlier.insert(key, old);
         }
-    }
-
-    /// Changes nothing that a read or the sums show, so members may do it at different times.
-    pub(super) fn sort_in_backlog(&mut self) {
-        if !self.backlog.is_empty() {
-            let buffer = Arc::make_mut(&mut self.buffer);
-            buffer.prefetch(self.backlog.iter().map(|(key, _)| &key[..]));
-            buffer.extend(self.backlog.iter().map(|(key, value)| (&key[..], Some(&value[..]))));
-            self.backlog.clear();
+        if self.checkpoint.is_none() {
+            Store::spill(self);
         }
-    }
-
-    /// Returns the earlier entry.
-    pub(super) fn set_entry(
-        &mut self,
-        key: &[u8],
-        entry: Option<Option<&[u8]>>,
-    ) -> Option<Option<Bytes>> {
-        self.sort_in_backlog();
-        self.has_removals |= entry == Some(None);
-        self.sums.buffered += entry.map_or(0, |it| entry_size(key, it));
-        let buffer = Arc::make_mut(&mut self.buffer);
-        let earlier = match entry {
-            Some(value) => buffer.insert(key, value),
-            None => buffer.remove(key),
-        };
-        self.sums.buffered -= earlier.as_ref().map_or(0, |it| entry_size(key, it.as_deref()));
-        earlier
     }
 
     /// Makes the present content the one to which [`Self::roll_back`] returns. A seal ends that.
     #[inline]
     pub fn checkpoint(&mut self) {
-        let journal = self.journal.get_or_insert_default();
-        journal.entries.clear();
-        journal.entries.shrink_to(KEPT_CAPACITY);
-        journal.sums = self.sums;
+        self.buffer.checkpoint();
+        self.checkpoint = Some(self.sums);
     }
 
     /// False if there is no checkpoint.
     pub fn roll_back(&mut self) -> bool {
-        let Some(Journal { entries, sums }) = self.journal.take() else { return false };
-        for (key, entry) in entries.iter().rev() {
-            self.set_entry(key, entry.as_ref().map(Option::as_deref));
-        }
+        let Some(sums) = self.checkpoint.take() else { return false };
+        let gaps = self.gaps.get_mut().unwrap_or_else(PoisonError::into_inner);
+        self.buffer.roll_back(|key| gaps.split_at(key));
         self.sums = sums;
         true
     }
 
-    /// The buffer and the sealed batches, the newest first.
-    pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
-        [&*self.buffer].into_iter().chain(self.sealed.iter().rev().map(|(batch, _)| &**batch))
+    /// Begins a watch with this id, or none, and returns the one that has run so far. No undo may
+    /// lead to before a change that this returns. A clone is not watched.
+    pub fn watch(&mut self, id: Option<usize>) -> Option<Watch> {
+        let next = id.map(|id| Box::new(Watch { id, earlier: Batch::new(true) }));
+        std::mem::replace(&mut self.watch, next).map(|it| *it)
     }
 
-    pub(crate) const fn buffered(&self) -> usize {
-        self.sums.buffered
+    /// The buffer and the sealed batches, the newest first.
+    pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
+        [&self.buffer].into_iter().chain(self.sealed.iter().rev().map(|(batch, _)| &**batch))
+    }
+
+    /// The memory of its buffer.
+    #[must_use]
+    pub const fn buffered(&self) -> usize {
+        self.buffer.size()
+    }
+
+    /// The memory of the batches that it keeps although they are in files.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let written = self.sealed.iter().filter(|(_, it)| it.version().is_some());
+        written.map(|(batch, _)| batch.size()).sum()
     }
 
     /// The version that has all but the buffer.
@@ -197,78 +179,69 @@ impl DiskMap {
         self.sealed.back().map(|(_, flush)| flush).or(self.base.as_ref())
     }
 
-    pub(crate) fn file_bytes(&self) -> u64 {
-        let files =
-            self.base.iter().flat_map(|it| it.version()).flat_map(|it| &it.manifest().files);
-        files.map(|it| it.length).sum()
+    /// The last version that is written.
+    pub(crate) fn written(&self) -> Option<&Arc<dyn runtime::tables::Version>> {
+        self.sealed.iter().rev().map(|it| &it.1).chain(&self.base).find_map(|it| it.version())
     }
 
-    pub(super) fn seal(&mut self, new: impl FnOnce(Input) -> Arc<Flush>) -> Arc<Flush> {
-        self.sort_in_backlog();
-        let (batch, parent) = (std::mem::take(&mut self.buffer), self.newest().cloned());
-        let flush = new(Input { parent, batch: Arc::clone(&batch), has_filters: self.has_filters });
+    /// Returns the buffer. The caller has to [add](Self::add_batch) it.
+    pub(super) fn take_buffer(&mut self) -> Batch {
+        (self.sums.hidden_bytes, self.checkpoint) = (0, None);
+        self.buffer.take()
+    }
+
+    /// Puts a batch below the buffer.
+    pub(super) fn add_batch(&mut self, store: &Store, batch: Arc<Batch>) -> Arc<Flush> {
+        let flush = store.plan(self.newest().cloned(), &batch, self.has_filters);
         self.sealed.push_back((batch, Arc::clone(&flush)));
-        (self.sums.buffered, self.has_removals, self.journal) = (0, false, None);
         flush
     }
 
-    /// Gives up the batches that are in files by now.
-    pub fn settle(&mut self, store: &Store) {
-        let count = self.sealed.iter().take_while(|(_, it)| it.version().is_some()).count();
-        for (batch, flush) in self.sealed.drain(..count) {
+    /// Leaves the buffer of a map without files as a snapshot restores it.
+    pub(super) fn repack(&mut self) {
+        let old = self.take_buffer();
+        for (key, value) in old.sorted().iter().filter(|it| it.1.is_some()) {
+            self.buffer.insert(key, value);
+        }
+    }
+
+    /// Gives up the batches that are in files by now, unless they follow the version at `held`.
+    pub fn settle(&mut self, store: &Store, held: Option<Position>) {
+        while self.base.as_ref().is_none_or(|it| held.is_none() || it.pinned_at() != held)
+            && self.sealed.front().is_some_and(|it| it.1.version().is_some())
+            && let Some((batch, flush)) = self.sealed.pop_front()
+        {
             store.retire((batch, self.base.replace(flush)));
+        }
+    }
+
+    /// The version below its batches.
+    pub(crate) const fn base(&self) -> Option<&Arc<Flush>> {
+        self.base.as_ref()
+    }
+
+    /// Replaces that by one with the same rows, and flushes the batches again.
+    pub(crate) fn rebase(&mut self, store: &Store, base: Arc<Flush>) {
+        let sealed = std::mem::take(&mut self.sealed);
+        store.retire(self.base.replace(base));
+        for (batch, flush) in sealed {
+            self.add_batch(store, batch).inherit_pin(&flush);
+            store.retire(flush);
         }
     }
 }
 
-fn entry_size(key: &[u8], value: Option<&[u8]>) -> usize {
-    ENTRY_BYTES + key.len() + value.map_or(0, <[u8]>::len)
-}
-
 impl Clone for DiskMap {
     fn clone(&self) -> Self {
+        meter::add_clone();
         let (buffer, sealed, base) = (self.buffer.clone(), self.sealed.clone(), self.base.clone());
-        Self { buffer, backlog: self.backlog.clone(), sealed, base, journal: None, ..*self }
+        let (gaps, checkpoint, watch) = Default::default();
+        Self { buffer, sealed, base, gaps, checkpoint, watch, ..*self }
     }
 }
 
 impl fmt::Debug for DiskMap {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.sums.fmt(formatter)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use runtime::random::Rng;
-
-    use super::*;
-
-    /// A map with filters has no backlog.
-    #[test]
-    fn the_backlog_shows_in_no_read_sum_or_snapshot() {
-        let (mut rng, mut maps) = (Rng::new(1, "backlog"), [false, true].map(DiskMap::new));
-        let view = |map: &DiskMap| {
-            let rows = map.range(DiskMap::everything());
-            let records: Vec<_> = map.clone().into_records(true).skip(1).collect();
-            let back: Vec<_> = map.range([0, 9][..].into()..[0, 99][..].into()).rev().collect();
-            (rows.collect::<Vec<_>>(), back, records, format!("{map:?}"))
-        };
-        let mut longest = 0;
-        for step in 0..4_000_u32 {
-            let (key, dice) = ([0, rng.below(256) as u8, rng.below(256) as u8], rng.below(300));
-            for map in &mut maps {
-                match dice {
-                    0 => _ = map.roll_back(),
-                    1..5 => map.checkpoint(),
-                    5 => _ = map.set_entry(&key, Some(None).filter(|_| step > 3_000)),
-                    _ => map.replace(&key, map.get(&key).as_deref(), Some(&step.to_le_bytes())),
-                }
-            }
-            longest = longest.max(maps[0].backlog.len());
-            assert_eq!(maps[0].get(&key), maps[1].get(&key));
-            assert!(step % 50 != 0 || view(&maps[0]) == view(&maps[1]), "step {step}");
-        }
-        assert_eq!(longest, BACKLOG_MAX - 1);
     }
 }

@@ -7,17 +7,20 @@
 //!
 //! The log alone decides when a buffer is sealed, so all members write the same files.
 
+pub(crate) mod flush;
+mod gaps;
 mod map;
+pub mod meter;
 pub(crate) mod pin;
 mod range;
-mod records;
-pub(crate) mod store;
+pub(crate) mod records;
+mod store;
 
-pub use map::DiskMap;
+pub use map::{DiskMap, Watch};
 pub use range::Rows;
 pub use records::StoredMap;
 pub use runtime::tables::Bytes;
-pub use store::Store;
+pub use store::{NoRoom, Store};
 
 /// Is called for each map of a service, always in the same order.
 pub type Visit<'a> = dyn FnMut(&mut DiskMap) + 'a;

@@ -7,7 +7,8 @@ use runtime::tables::Version;
 use wire::cluster::files::TableFile;
 use wire::position::Position;
 
-use super::store::Flush;
+use super::DiskMap;
+use super::flush::Flush;
 
 /// The versions of all maps at the position of a snapshot.
 pub(crate) struct Pin {
@@ -16,6 +17,14 @@ pub(crate) struct Pin {
 }
 
 impl Pin {
+    pub(crate) fn add(&mut self, map: &DiskMap) {
+        let Some(flush) = map.newest() else { return };
+        if map.buffer.is_empty() {
+            flush.set_pin(self.position, (map.hash(), map.has_filters));
+        }
+        self.flushes.push(Arc::clone(flush));
+    }
+
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Arc<dyn Version>> {
         self.flushes.iter().filter_map(|it| it.version())
     }

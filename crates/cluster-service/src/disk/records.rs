@@ -5,8 +5,11 @@
 //! ENTRIES | for each: length i32, key, length i32, value; the length -1 marks a removal
 //! ```
 
+use std::io;
+
 use runtime::tables::{Bytes, Manifest, TableFile};
 
+use super::gaps::after;
 use super::map::Sums;
 use super::{DiskMap, Store};
 use crate::snapshot::{encode_words, split_words};
@@ -27,28 +30,44 @@ impl DiskMap {
     ///
     /// # Panics
     /// It is to name files that are not written yet.
-    pub fn into_records(mut self, names_files: bool) -> impl Iterator<Item = Vec<u8>> + Send {
-        self.sort_in_backlog();
+    pub fn into_records(self, names_files: bool) -> impl Iterator<Item = Vec<u8>> + Send {
         let newest = self.newest().filter(|_| names_files);
         let manifest = newest.map(|it| it.version().expect("a snapshot waits for it").manifest());
-        let (Manifest { bytes, files }, sums) = (manifest.cloned().unwrap_or_default(), self.sums);
-        let words = [sums.hash, sums.rows, sums.bytes, self.has_filters.into(), files.len() as u64];
-        let files =
-            files.iter().flat_map(|it| [it.checksum as u64, (it.checksum >> 64) as u64, it.length]);
-        let words: Vec<_> = words.into_iter().chain(files).map(u64::cast_signed).collect();
-        let head = [vec![HEAD], encode_words(&words), bytes].concat();
+        let Sums { hash, rows, bytes, .. } = self.sums;
+        let words = [hash, rows, bytes, self.has_filters.into()].map(u64::cast_signed);
+        let manifest = encode_manifest(&manifest.cloned().unwrap_or_default());
+        let head = [vec![HEAD], encode_words(&words), manifest].concat();
         let mut rest = Self::everything();
         [head].into_iter().chain(std::iter::from_fn(move || {
             let (record, last) = if names_files {
-                record_of(self.buffer.range(rest.clone()))?
+                let entries = self.buffer.range(&rest.start..&rest.end, false);
+                record_of(entries.filter(|it| it.1.is_some() || self.has_files()))?
             } else {
                 record_of(self.range(rest.clone()).map(|(key, value)| (key, Some(value))))?
             };
-            rest.start = last;
-            rest.start.push(0);
+            rest.start = after(&last);
             Some(record)
         }))
     }
+}
+
+/// What follows `has filters` in a head.
+pub(crate) fn encode_manifest(Manifest { bytes, files }: &Manifest) -> Vec<u8> {
+    let names =
+        files.iter().flat_map(|it| [it.checksum as u64, (it.checksum >> 64) as u64, it.length]);
+    let words: Vec<_> =
+        [files.len() as u64].into_iter().chain(names).map(u64::cast_signed).collect();
+    [&encode_words(&words)[..], bytes].concat()
+}
+
+pub(crate) fn decode_manifest(bytes: &[u8]) -> Option<Manifest> {
+    let ([count], mut rest) = split_words(bytes)?;
+    let file = |_| {
+        let [low, high, length] = split_words(rest.split_off(..24)?)?.0.map(i64::cast_unsigned);
+        Some(TableFile { checksum: u128::from(high) << 64 | u128::from(low), length })
+    };
+    let files = (0..count.cast_unsigned()).map(file).collect::<Option<_>>()?;
+    Some(Manifest { bytes: rest.to_vec(), files })
 }
 
 /// A record of the first entries, and its last key.
@@ -76,7 +95,7 @@ impl StoredMap {
             (&ENTRIES, mut rest) => {
                 while !rest.is_empty() {
                     let (key, value) = (take_part(&mut rest)??, take_part(&mut rest)?);
-                    maps.last_mut()?.map.set_entry(key, Some(value));
+                    maps.last_mut()?.map.buffer.insert(key, value);
                 }
             }
             _ => return None,
@@ -85,16 +104,11 @@ impl StoredMap {
     }
 
     fn begin(record: &[u8]) -> Option<Self> {
-        let (words, mut rest) = split_words(record)?;
-        let [hash, rows, bytes, has_filters, count] = words.map(i64::cast_unsigned);
-        let file = |_| {
-            let [low, high, length] = split_words(rest.split_off(..24)?)?.0.map(i64::cast_unsigned);
-            Some(TableFile { checksum: u128::from(high) << 64 | u128::from(low), length })
-        };
-        let files = (0..count).map(file).collect::<Option<_>>()?;
+        let (words, rest) = split_words(record)?;
+        let [hash, rows, bytes, has_filters] = words.map(i64::cast_unsigned);
         let mut map = DiskMap::new(has_filters != 0);
-        map.sums = Sums { hash, rows, bytes, buffered: 0 };
-        Some(Self { map, manifest: Manifest { bytes: rest.to_vec(), files } })
+        map.sums = Sums { hash, rows, bytes, hidden_bytes: 0 };
+        Some(Self { map, manifest: decode_manifest(rest)? })
     }
 
     /// Blocks.
@@ -104,7 +118,11 @@ impl StoredMap {
     pub fn open(mut self, store: Option<&Store>) -> Result<DiskMap, String> {
         if self.manifest != Manifest::default() {
             let store = store.ok_or("the snapshot has files of tables, which are not at hand")?;
-            let base = store.open(self.manifest, self.map.has_filters);
+            let base = store.open(self.manifest.clone(), self.map.has_filters).inspect_err(|it| {
+                if it.kind() != io::ErrorKind::StorageFull {
+                    store.note_damage(it, &self.manifest);
+                }
+            });
             self.map.base = Some(base.map_err(|it| format!("cannot open a table on disk: {it}"))?);
         }
         Ok(self.map)

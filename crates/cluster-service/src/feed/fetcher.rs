@@ -16,7 +16,7 @@ pub(super) struct Fetcher {
 
 impl Fetcher {
     pub(super) fn new(sources: Sources) -> Self {
-        Self { sources, pieces: PieceStream::new(FileKind::Events) }
+        Self { sources, pieces: PieceStream::new(FileKind::Events, 0) }
     }
 
     pub(super) fn poll(&mut self, cycle: &mut Cycle<'_>, keeper: &mut Keeper, now: Now) -> Work {

@@ -1,11 +1,14 @@
 //! The calls with which a container reaches the tables on disk of its service.
 
+use std::sync::Arc;
+
 use runtime::files::Files;
 use runtime::tables::Folders;
+use wire::position::Position;
 
 use super::Host;
+use crate::disk::flush::Damage;
 use crate::disk::pin::Pin;
-use crate::disk::store::Damage;
 use crate::disk::{Store, Visit};
 
 /// The versions at so many requests for snapshots are kept until the member has these snapshots.
@@ -13,7 +16,7 @@ const PINS_MAX: usize = 3;
 
 impl Host {
     /// Gives a typed service its store, before it loads a snapshot.
-    pub(crate) fn open_store(&mut self, files: &dyn Files, folders: Folders, is_member: bool) {
+    pub(crate) fn open_store(&mut self, files: &Arc<dyn Files>, folders: Folders, is_member: bool) {
         let Some(service) = self.service.as_managed() else { return };
         let store = service.disk_memory().and_then(|it| Store::new(files, folders, it));
         self.store = store.map(|it| if is_member { it.in_background() } else { it });
@@ -32,25 +35,28 @@ impl Host {
         self.managed().into_iter().for_each(|it| it.for_each_disk_map(visit));
     }
 
-    pub(crate) fn settle_disk_maps(&mut self) {
+    pub(crate) fn settle_disk_maps(&mut self, held: Option<Position>) {
         if let Some(store) = self.store.clone() {
-            self.for_each_disk_map(&mut |map| map.settle(&store));
+            self.for_each_disk_map(&mut |map| map.settle(&store, held));
         }
     }
 
     pub(crate) fn pin(&mut self) -> Pin {
-        let mut flushes = Vec::new();
-        self.for_each_disk_map(&mut |map| flushes.extend(map.newest().cloned()));
-        Pin { position: self.event.position, flushes }
+        let mut pin = Pin { position: self.event.position, flushes: Vec::new() };
+        self.for_each_disk_map(&mut |map| pin.add(map));
+        pin
     }
 
     /// Whichever member takes the snapshot names the files that this one has now.
     pub(super) fn on_snapshot_request(&mut self) {
         if self.store.as_ref().is_some_and(Store::names_files) {
+            self.call("on_snapshot_request", |it, _| {
+                it.as_managed().into_iter().for_each(|it| it.on_snapshot_request());
+            });
             let pin = self.pin();
             self.pins.truncate(PINS_MAX - 1);
             self.pins.insert(0, pin);
-            self.has_new_pin = true;
+            (self.has_new_pin, self.busy_time) = (true, runtime::Nanos(0));
         }
     }
 }

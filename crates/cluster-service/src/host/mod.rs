@@ -5,6 +5,7 @@
 //! open the channels to clients.
 
 mod answers;
+mod calls;
 mod disk;
 pub(crate) mod failures;
 mod held;
@@ -15,13 +16,10 @@ mod running_time;
 pub(crate) mod session;
 mod snapshot;
 
-use std::any::Any;
-use std::fmt::Display;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
 use client::Handle;
-use runtime::{Now, Work};
+use runtime::{Nanos, Now, Work};
 use wire::bytes::SemanticVersion;
 use wire::cluster::files::FileList;
 use wire::cluster::fingerprint::{Receipt, SnapshotFingerprint};
@@ -36,6 +34,7 @@ use wire::position::{Position, SessionId};
 
 use crate::config::Config;
 use crate::disk::Store;
+use crate::disk::flush::Content;
 use crate::disk::pin::Pin;
 use crate::fingerprints::receipt::Receipts;
 use crate::fingerprints::{Gate, State};
@@ -43,14 +42,12 @@ use crate::hash::next_hash_time;
 use crate::host::failures::Failures;
 use crate::host::read_ahead::ReadAhead;
 use crate::host::session::{Session, Sessions};
-use crate::interface::cluster::library::with_timeline;
 use crate::interface::cluster::{Cluster, Event, Gauges};
 use crate::interface::managed::{self, HandlerMark, Managed};
 use crate::interface::requests::Requests;
 use crate::interface::service::{ClusterSessionId, ClusteredService, LeadershipTerm, TimerId};
 use crate::interface::tail::Tail;
 use crate::interface::timeline::Timeline;
-use crate::panics::panic_text;
 use crate::snapshot::pieces::Joiner;
 
 /// What to do after an event has been handled.
@@ -73,11 +70,16 @@ pub(crate) struct Host {
     pub(crate) timeline: Timeline,
     /// The files of the snapshot that is loaded, or written.
     pub(crate) files: FileList,
+    /// The encoded manifests of the snapshot that is written, for members whose files differ.
+    pub(crate) versions: Vec<(Content, Vec<u8>)>,
     /// `None` unless the service may have tables on disk.
     pub(crate) store: Option<Store>,
     /// Its versions at the last requests for snapshots, the newest first.
     pub(crate) pins: Vec<Pin>,
     pub(crate) has_new_pin: bool,
+    /// How long the service has executed events since the last of these requests.
+    pub(crate) busy_time: Nanos,
+    pub(crate) snapshot_requests: usize,
     /// Used while a snapshot is loaded.
     pub(crate) pieces: Joiner,
     pub(crate) failure: Option<String>,
@@ -104,6 +106,8 @@ pub(crate) struct Host {
     pub(crate) has_passed_pause: bool,
     /// What the snapshot says about the state in it.
     loaded: Option<SnapshotFingerprint>,
+    /// The build that has last answered on this member, as far as its receipts tell.
+    pub(crate) last_build: Option<i64>,
     /// The state at the last marker.
     marked: State,
     /// Before that, an earlier process may have answered more than this one has executed.
@@ -140,9 +144,12 @@ impl Host {
             tail: Tail::default(),
             timeline: Timeline::default(),
             files: FileList::default(),
+            versions: Vec::new(),
             store: None,
             pins: Vec::new(),
             has_new_pin: false,
+            busy_time: Nanos(0),
+            snapshot_requests: 0,
             pieces: Joiner::default(),
             failure: None,
             is_running: false,
@@ -157,6 +164,7 @@ impl Host {
             has_snapshot: false,
             has_passed_pause: false,
             loaded: None,
+            last_build: None,
             marked: State::default(),
             has_joined_live: false,
             receipts: None,
@@ -183,81 +191,6 @@ impl Host {
         self.failure.is_some()
     }
 
-    /// Calls the service, unless it has failed: further calls could hide the cause. Returns the
-    /// panic of the service as an error.
-    fn try_call(
-        &mut self,
-        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
-    ) -> Result<(), Box<dyn Any + Send>> {
-        if self.failure.is_some() {
-            return Ok(());
-        }
-        self.sessions.set_event(self.event.leadership_term_id, self.event.time);
-        let Self { service, requests, sessions, gauges, failure, event, aeron, tail, .. } = self;
-        let cluster = Cluster::new(event, requests, sessions, gauges, failure)
-            .with_aeron(aeron.as_ref())
-            .with_tail(Some(tail));
-        let mut cluster = with_timeline(cluster, Some(&self.timeline));
-        catch_unwind(AssertUnwindSafe(|| call(&mut **service, &mut cluster)))
-    }
-
-    /// Calls the service. If the service panics, it has failed, and is not called again: its state
-    /// may be inconsistent. `method` names the call in the error message.
-    fn call(
-        &mut self,
-        method: impl Display,
-        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
-    ) {
-        if let Err(panic) = self.try_call(call) {
-            self.on_panic(&method, &*panic);
-        }
-    }
-
-    #[cold]
-    fn on_panic(&mut self, method: &dyn Display, panic: &(dyn Any + Send)) {
-        if let Some(damage) = self.damage() {
-            self.failure = Some(damage.cause.clone());
-            return self.handler_mark.set(0);
-        }
-        let (position, text) = (self.event.position.0, panic_text(panic));
-        let mut cause = format!("panicked in {method} at log position {position}: {text}");
-        if let Some(position) = self.managed().and_then(|it| it.failed_at()) {
-            cause += "; if all members end here, pass it on each with ";
-            cause += &managed::skip_command(&self.directory, position);
-        }
-        self.failure.get_or_insert(cause);
-    }
-
-    /// Calls a method that does not belong to an event of the log. The service fails if it makes
-    /// requests to the cluster in that method, because members would make them at different log
-    /// positions.
-    fn call_without_requests(
-        &mut self,
-        method: &str,
-        call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
-    ) {
-        // Requests of earlier events may still wait to be sent. They are put aside during the call,
-        // so that afterwards `self.requests` has only those of this call.
-        let longest = self.requests.longest_message();
-        let earlier_requests = std::mem::take(&mut self.requests);
-        self.requests.set_longest_message(longest);
-        let newest = self.tail.newest();
-        self.call(method, call);
-        self.refuse_events_after(newest, method);
-        let new_requests = std::mem::replace(&mut self.requests, earlier_requests);
-        if !new_requests.is_empty() && self.failure.is_none() {
-            self.failure =
-                Some(format!("{method} must not change timers, close sessions or offer messages"));
-        }
-    }
-
-    #[inline]
-    fn refuse_events_after(&mut self, newest: i64, method: &str) {
-        if self.tail.newest() != newest {
-            self.failure.get_or_insert_with(|| format!("{method} must not emit events"));
-        }
-    }
-
     pub(crate) fn on_snapshot(&mut self, message: &[u8]) {
         self.call_without_requests("on_snapshot", |service, cluster| {
             service.on_snapshot(cluster, message)
@@ -265,6 +198,7 @@ impl Host {
     }
 
     pub(crate) fn on_start(&mut self) {
+        self.announce_new_build();
         self.call_without_requests("on_start", |service, cluster| service.on_start(cluster));
         self.is_running = true;
         self.timeline.set_second(self.event.millis());
@@ -280,7 +214,7 @@ impl Host {
         self.service.as_managed()
     }
 
-    fn report_rules(&mut self) {
+    pub(crate) fn report_rules(&mut self) {
         if let (Some(service), None) = (self.service.as_managed(), &self.failure) {
             self.failures.errors.extend(service.take_warning());
             managed::report(service, self.event.position, &mut self.requests);
@@ -503,6 +437,9 @@ impl Host {
     }
 
     fn on_signal(&mut self, signal: Signal) {
+        let is_replaying =
+            !self.has_joined_live && self.store.as_ref().is_some_and(Store::names_files);
+        self.managed().into_iter().for_each(|it| it.set_replaying(is_replaying));
         self.on_timer(TimerId(signal.id()), |it, cluster| it.on_signal(cluster, signal));
         match signal {
             Signal::Skipped(at) if self.has_failed() => self.on_missed_skip(at),
@@ -542,6 +479,7 @@ impl Host {
         if event.action == ClusterAction::Resume {
             self.on_outage(last);
         } else if event.action == ClusterAction::Snapshot {
+            self.snapshot_requests += 1;
             self.on_snapshot_request();
         }
         // No fingerprint follows in an idle log, and the member is ready only after such a vote.

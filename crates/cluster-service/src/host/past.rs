@@ -30,6 +30,7 @@ impl Host {
         let build = build_of(&mut *self.service, files);
         // Only a typed service has a hash for running receipts.
         self.receipts = Receipts::open(files, config, self.managed().is_some())?;
+        self.last_build = self.receipts.as_ref().and_then(Receipts::latest).map(|it| it.build);
         self.gate = Gate::new(build, self.receipts.as_ref().and_then(Receipts::latest));
         self.receipts.as_ref().map_or(Ok(None), |it| it.take_final(build))
     }
@@ -80,6 +81,13 @@ impl Host {
             service.on_shutdown_snapshot(position);
         }
         Ok(())
+    }
+
+    /// The log since the snapshot shows a careless release only in the rows that it touches.
+    pub(super) fn announce_new_build(&mut self) {
+        if ![self.loaded.map(|it| it.build), self.last_build].contains(&Some(self.gate.build())) {
+            self.managed().into_iter().for_each(|it| it.on_new_build());
+        }
     }
 
     /// Called after `on_start`. The service fails if it has not come to the state of its snapshot.

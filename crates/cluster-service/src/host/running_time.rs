@@ -99,7 +99,7 @@ mod tests {
 
     fn restored(host: &Host) -> Host {
         let mut pending = PendingSnapshot::default();
-        container_part::write(host, &mut pending);
+        container_part::begin(host, &mut pending).write(host, &mut pending);
         let mut restored = Host::new(Box::new(Idle), &Config::default());
         let read = |progress, it| container_part::read(&mut restored, progress, it);
         pending.messages().try_fold(LoadProgress::Start, read).unwrap();

@@ -1,6 +1,7 @@
 //! The calls with which a service writes a snapshot.
 
-use super::{Host, panic_text};
+use super::Host;
+use crate::panics::panic_text;
 use crate::snapshot::{PendingSnapshot, SnapshotWriter, Step};
 
 impl Host {

@@ -7,10 +7,10 @@ use std::path::Path;
 use memory::buffer::AtomicBuffer;
 use runtime::files::Files;
 use wire::cluster::fingerprint::{
-    INTERRUPTED_HANDLER_OFFSET, RECEIPT_FILE_LENGTH, RUNNING_HANDLER_OFFSET,
+    INTERRUPTED_HANDLER_OFFSET, MIGRATING_OFFSET, RECEIPT_FILE_LENGTH, RUNNING_HANDLER_OFFSET,
 };
 
-/// Two words of `receipt-N.dat`. The default has no file.
+/// Three words of `receipt-N.dat`. The default has no file.
 #[derive(Default)]
 pub struct HandlerMark(Option<AtomicBuffer>);
 
@@ -21,6 +21,7 @@ impl HandlerMark {
             buffer.store_i64(INTERRUPTED_HANDLER_OFFSET, position);
             buffer.store_i64(RUNNING_HANDLER_OFFSET, 0);
         }
+        buffer.store_i64(MIGRATING_OFFSET, 0);
         Self(Some(buffer))
     }
 
@@ -30,6 +31,11 @@ impl HandlerMark {
         if let Some(buffer) = &self.0 {
             buffer.store_i64(RUNNING_HANDLER_OFFSET, position);
         }
+    }
+
+    /// Tells operators that the service may be silent for long, and that a restart does not help.
+    pub fn set_migrating(&self, is_migrating: bool) {
+        self.0.iter().for_each(|it| it.store_i64(MIGRATING_OFFSET, is_migrating.into()));
     }
 
     /// The service has executed the log up to `position`.
@@ -48,10 +54,23 @@ impl HandlerMark {
 /// # Errors
 /// The directory cannot be read.
 pub fn unfinished_handlers(files: &dyn Files, directory: &Path) -> io::Result<[Option<i64>; 2]> {
-    let mut positions = [None; 2];
+    read(files, directory, [RUNNING_HANDLER_OFFSET, INTERRUPTED_HANDLER_OFFSET])
+}
+
+/// Whether a service with this cluster directory rehearses or executes a switch.
+pub fn is_migrating(files: &dyn Files, directory: &Path) -> bool {
+    matches!(read(files, directory, [MIGRATING_OFFSET]), Ok([Some(_)]))
+}
+
+/// For each offset, a word of any service that is above 0.
+fn read<const N: usize>(
+    files: &dyn Files,
+    directory: &Path,
+    offsets: [usize; N],
+) -> io::Result<[Option<i64>; N]> {
+    let mut positions = [None; N];
     for entry in files.list(directory)?.iter().filter(|it| it.name.starts_with("receipt-")) {
         let bytes = files.read_start(&directory.join(&entry.name), RECEIPT_FILE_LENGTH as u64)?;
-        let offsets = [RUNNING_HANDLER_OFFSET, INTERRUPTED_HANDLER_OFFSET];
         for (position, offset) in positions.iter_mut().zip(offsets) {
             let word = bytes.get(offset..).and_then(<[u8]>::first_chunk);
             *position = position.or(word.map(|it| i64::from_le_bytes(*it)).filter(|it| *it > 0));

@@ -12,7 +12,7 @@ use wire::cluster::rules::{
 };
 use wire::position::Position;
 
-pub use super::handler_mark::{HandlerMark, unfinished_handlers};
+pub use super::handler_mark::{HandlerMark, is_migrating, unfinished_handlers};
 use crate::disk::{Store, Visit};
 use crate::hash::StateHasher;
 use crate::interface::query::{Query, QueryError};
@@ -95,6 +95,18 @@ pub trait Managed {
     fn for_each_disk_map(&mut self, visit: &mut Visit<'_>) {
         let _ = visit;
     }
+    /// The log asks for a snapshot here, which perhaps another member takes.
+    fn on_snapshot_request(&mut self) {}
+    /// Precedes the start of a build that has neither written the snapshot nor run on it.
+    fn on_new_build(&mut self) {}
+    /// Whether the events that follow are old ones, so that no leader waits for a rehearsal.
+    fn set_replaying(&mut self, is_replaying: bool) {
+        let _ = is_replaying;
+    }
+    /// `None` before format 9.
+    fn usage(&self) -> Option<Usage> {
+        None
+    }
     /// Makes the next snapshot one of the present state, although events come between its calls.
     /// Returns false if the service cannot do that.
     fn freeze(&mut self) -> bool {
@@ -130,12 +142,29 @@ pub struct ReleaseState {
     pub attempt_rules: u32,
     /// What the program chooses for these rules.
     pub attempt_choices: Choices,
+    /// See `ReleaseReport::preparation`.
+    pub preparation: i32,
     /// Why it has failed.
     pub refusal: Option<String>,
     /// The log alone does not lead beyond this position, so a later snapshot is needed; 0 for none.
     pub gap_position: i64,
     /// In the order of `Limit::KNOWN`.
     pub limits: Vec<LimitState>,
+}
+
+/// What a service has taken of the room of the members (docs/internals/room.md).
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// What the ceiling of the disk limits.
+    pub written: u64,
+    /// What the ceiling of the memory limits.
+    pub memory_bytes: u64,
+    /// Of the disk and of the memory.
+    pub ceilings: [Option<u64>; 2],
+    /// What this process has written into maps on disk. It is no part of the state.
+    pub metered: u64,
+    /// See [`ReleaseState::preparation`].
+    pub preparation: i32,
 }
 
 /// The size of a table or of a set of timers.
@@ -212,6 +241,7 @@ pub(crate) fn report(service: &dyn Managed, position: Position, requests: &mut R
         gap_position: state.gap_position,
         attempt_rules: state.attempt_rules.cast_signed(),
         attempt_choices: state.attempt_choices.bits(),
+        preparation: state.preparation,
         format: service.format().cast_signed(),
         member_id: -1,
         cluster_id: -1,

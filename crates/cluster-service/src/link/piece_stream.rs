@@ -11,10 +11,13 @@ use wire::uri::{ChannelUri, key};
 use crate::link::cycle::Cycle;
 
 const FIRST_STREAM: i32 = 1;
-const FRAGMENT_LIMIT: usize = 64;
+const KINDS_MAX: i32 = 16;
+const FRAGMENT_LIMIT: usize = 128;
 
 pub(crate) struct PieceStream {
     kind: FileKind,
+    /// Tells apart the streams for files that come at the same time.
+    lane: i32,
     /// From the first request on.
     pieces: Option<Resource<Subscription>>,
     assembler: FragmentAssembler,
@@ -23,13 +26,13 @@ pub(crate) struct PieceStream {
 }
 
 impl PieceStream {
-    pub(crate) fn new(kind: FileKind) -> Self {
-        Self { kind, pieces: None, assembler: FragmentAssembler::new(), unsent: None }
+    pub(crate) fn new(kind: FileKind, lane: i32) -> Self {
+        Self { kind, lane, pieces: None, assembler: FragmentAssembler::new(), unsent: None }
     }
 
     /// Subscriptions to any port may get the same one, and a source tells askers by their stream.
     fn stream_id(&self) -> StreamId {
-        StreamId(FIRST_STREAM + self.kind.code())
+        StreamId(FIRST_STREAM + self.kind.code() + self.lane * KINDS_MAX)
     }
 
     /// `own_channel` names any port of this machine.

@@ -42,7 +42,7 @@ use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch,
 
 pub use self::disk_keys::DiskKeys;
 use self::forgetting::{OpenSessions, evict_if_full};
-pub use self::keys::{disk_keys, forget_key, key_wait};
+pub use self::keys::{admitted_key_bytes, disk_keys, forget_key, key_wait};
 use self::window::{EarlierEpoch, Shared, Window};
 use crate::interface::cluster::Cluster;
 

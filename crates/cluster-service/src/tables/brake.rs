@@ -5,13 +5,13 @@
 
 use runtime::Nanos;
 
+use crate::disk::Store;
+
 /// The brake begins and is fully applied at these multiples of the room for buffers.
 const RANGE: [f64; 2] = [1.5, 3.5];
 /// Halfway between them, the service takes this many seconds to change as much as that room holds.
 const HALFWAY_SECONDS: f64 = 6.0;
 const PAUSE_MAX: Nanos = Nanos::from_secs(1);
-/// This far beyond the range, the service waits until a flush has ended.
-const RESERVE_BYTES: f64 = (32 << 20) as f64;
 const BUFFER_BYTES_MIN: usize = 64 << 10;
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl Brake {
 
     pub(super) fn observe(&mut self, unwritten: usize, buffer_bytes: usize, now: Nanos) {
         let (unit, [first, last]) = (buffer_bytes.max(BUFFER_BYTES_MIN) as f64, RANGE);
-        self.is_stopped = unwritten as f64 > last * unit + RESERVE_BYTES;
+        self.is_stopped = unwritten > Store::backlog_max(buffer_bytes);
         let before = std::mem::replace(&mut self.unwritten, unwritten);
         let fill = ((unwritten as f64 / unit - first) / (last - first)).min(1.0);
         if unwritten > before && fill > 0.0 {

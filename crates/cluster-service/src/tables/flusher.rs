@@ -6,6 +6,7 @@ use runtime::background::Background;
 use runtime::snapshot_files::Task;
 use runtime::{Nanos, Ports, Work};
 
+use super::adoption::Adoption;
 use super::brake::Brake;
 use crate::host::Host;
 
@@ -13,7 +14,7 @@ const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
 
 pub(super) struct Flusher {
-    queue: Box<dyn Background>,
+    pub(super) queue: Box<dyn Background>,
     /// Frees memory and deletes files.
     disposal: Box<dyn Background>,
     task: Option<Task<()>>,
@@ -31,7 +32,12 @@ impl Flusher {
     }
 
     /// It has done work if a flush has ended.
-    pub(super) fn poll(&mut self, host: &mut Host, errors: &mut Vec<String>, now: Nanos) -> Work {
+    pub(super) fn poll(
+        &mut self,
+        (host, adoption): (&mut Host, &Adoption),
+        errors: &mut Vec<String>,
+        now: Nanos,
+    ) -> Work {
         let result = self.task.as_ref().and_then(|it| it.poll().transpose());
         let work = Work::done(usize::from(result.is_some()));
         if let Some(result) = result {
@@ -43,7 +49,7 @@ impl Flusher {
                 errors.push(format!("cannot write the tables on disk, still trying: {error}"));
                 self.retry_at = now + RETRY_INTERVAL;
             }
-            host.settle_disk_maps();
+            adoption.settle(host);
         }
         let Some(store) = host.store.as_ref().filter(|it| !it.is_damaged()) else { return work };
         let retired = store.take_retired();

@@ -6,15 +6,18 @@
 //!                                     module --kept snapshots--> lists --^
 //! ```
 
+mod adoption;
 mod brake;
 mod flusher;
 mod lists;
 mod snapshots;
+mod upkeep;
 
 use std::io;
 
+use runtime::background::Background;
 use runtime::snapshot_files::Shelf;
-use runtime::tables::{Folders, damaged};
+use runtime::tables::{Folders, Manifest, damaged};
 use runtime::{Nanos, Now, Ports, Work};
 use wire::cluster::feed::{FeedSources, encoded};
 use wire::cluster::files::{
@@ -24,23 +27,31 @@ use wire::counters::table::service as rows;
 use wire::message::Message as _;
 
 use crate::config::Config;
+use crate::disk::records::encode_manifest;
 use crate::host::Host;
 use crate::link::cycle::Cycle;
 use crate::link::piece_stream::PieceStream;
 use crate::link::sources::Sources;
+use adoption::Adoption;
 use flusher::Flusher;
 use snapshots::Snapshots;
+use upkeep::Upkeep;
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_secs(1);
 /// A change is reviewed after this time, together with those that follow it.
 const REVIEW_DELAY: Nanos = Nanos::from_millis(5);
 /// How often the module is asked for the members, while files are lacking.
 const SOURCES_INTERVAL: Nanos = Nanos::from_secs(1);
+/// So many files are copied at the same time, from all other members.
+const LANES: usize = 4;
 
 pub(crate) struct Tables {
     pub(crate) folders: Folders,
     pub(crate) shelf: Shelf,
     flusher: Flusher,
+    upkeep: Upkeep,
+    /// For its measures, which must not wait for a flush.
+    measurer: Box<dyn Background>,
     /// Most services never have a file, and need no thread that lists their folder.
     uses_shelf: bool,
     run: Run,
@@ -49,8 +60,9 @@ pub(crate) struct Tables {
 /// What belongs to one start of the service.
 struct Run {
     snapshots: Snapshots,
+    adoption: Adoption,
     /// While files are lacking: a channel with any port of this machine.
-    copying: Option<(String, PieceStream)>,
+    copying: Option<(String, [PieceStream; LANES])>,
     next_question: Nanos,
     next_review: Nanos,
     /// The last [`TableReport`] that was sent.
@@ -62,6 +74,7 @@ impl Run {
         let (snapshots, due) = (Snapshots::new(config), Nanos(i64::MIN));
         Self {
             snapshots,
+            adoption: Adoption::default(),
             copying: None,
             next_question: due,
             next_review: due,
@@ -79,8 +92,10 @@ impl Tables {
         if uses_shelf {
             let _only_takes_room = ports.files.remove_tree(&folders.scratch);
         }
-        let shelf = Shelf::new(ports, folders.shelf.clone(), now);
-        Self { folders, shelf, flusher: Flusher::new(ports), uses_shelf, run: Run::new(config) }
+        let shelf = Shelf::new(ports, folders.shelf.clone(), LANES, now);
+        let upkeep = Upkeep::new(&ports.files, config.directory.clone(), now.mono);
+        let (flusher, measurer, run) = (Flusher::new(ports), ports.background(), Run::new(config));
+        Self { folders, shelf, flusher, upkeep, measurer, uses_shelf, run }
     }
 
     /// Called when the service starts again. Its module may then have other snapshots.
@@ -122,6 +137,11 @@ impl Tables {
         });
         if pin.is_on(&self.shelf) {
             host.files.tables = pin.files();
+            let versions = pin.flushes.iter().filter_map(|flush| {
+                let (_, content) = flush.pin().filter(|it| it.0 == pin.position)?;
+                Some((content, encode_manifest(flush.version()?.manifest())))
+            });
+            host.versions = versions.collect();
             // The shelf may not know yet that it has to keep them.
             self.run.next_review = Nanos(i64::MIN);
             return Ok(true);
@@ -131,6 +151,7 @@ impl Tables {
 
     /// `recording_id` is `None` if the snapshot has failed.
     pub(crate) fn end_snapshot(&mut self, recording_id: Option<i64>) {
+        self.run.adoption.release();
         if let Some((pin, id)) = self.run.snapshots.own.take().zip(recording_id) {
             self.run.snapshots.on_recorded(id, pin.files());
         }
@@ -142,20 +163,34 @@ impl Tables {
 
     /// One pass. The review comes first, so that the shelf deletes by the newest facts.
     pub(crate) fn poll(&mut self, cycle: &mut Cycle<'_>, now: Now) -> Work {
+        let has_new_pin = std::mem::take(&mut cycle.host.has_new_pin);
+        if let Some(pin) = cycle.host.pins.first().filter(|_| has_new_pin) {
+            self.run.adoption.on_request(pin.position, &self.shelf);
+            self.upkeep.requests_since_change += 1;
+            self.upkeep.hurry();
+        }
         if self.receive_kept(cycle) || now.mono >= self.run.next_review {
             self.review(cycle, now.mono);
         }
-        let flushed = self.flusher.poll(cycle.host, cycle.pending_errors, now.mono);
+        let flushed =
+            self.flusher.poll((cycle.host, &self.run.adoption), cycle.pending_errors, now.mono);
+        if flushed.done > 0 {
+            self.upkeep.requests_since_change = 0;
+            self.upkeep.hurry();
+        }
         let mut work = flushed.and(self.run.snapshots.lists.poll(cycle.handle, now));
         if self.uses_shelf {
             work = work.and(self.shelf.poll(now.mono, cycle.pending_errors));
         }
         if self.shelf.take_damaged_version() {
-            cycle.host.store.iter().for_each(|it| it.note_damage(&damaged("a file is damaged")));
+            let error = damaged("a file is damaged");
+            cycle.host.store.iter().for_each(|it| it.note_damage(&error, &Manifest::default()));
         }
-        if std::mem::take(&mut cycle.host.has_new_pin) || work.done > 0 {
+        if has_new_pin || work.done > 0 || self.run.adoption.is_busy() {
             self.run.next_review = self.run.next_review.min(now.mono + REVIEW_DELAY);
         }
+        let kept = (&self.shelf, self.run.snapshots.kept.count());
+        let work = work.and(self.upkeep.poll(cycle, kept, &mut *self.measurer, now.mono));
         work.and(self.copy(cycle, now.mono)).due(self.run.next_review)
     }
 
@@ -175,14 +210,20 @@ impl Tables {
         let snapshots = &mut self.run.snapshots;
         snapshots.loading.take_if(|_| cycle.host.is_running() && snapshots.kept.is_known());
         self.uses_shelf |= snapshots.instruct(&mut self.shelf, cycle.host, now);
+        snapshots.lists.offer.take().into_iter().for_each(|it| self.run.adoption.on_offer(it));
+        self.run.adoption.poll(cycle.host, &self.shelf, &mut *self.flusher.queue);
         let mut file_bytes = 0;
-        cycle.host.for_each_disk_map(&mut |map| file_bytes += map.file_bytes());
+        cycle.host.for_each_disk_map(&mut |map| {
+            let files = map.written().into_iter().flat_map(|it| &it.manifest().files);
+            file_bytes += files.map(|it| it.length).sum::<u64>();
+        });
         let is_full = |it: &io::Error| it.kind() == io::ErrorKind::StorageFull;
         for (row, value) in [
             (rows::DISK_BYTES, file_bytes),
-            (rows::SHELF_BYTES, self.shelf.bytes()),
+            (rows::SHELF_BYTES, self.shelf.files().map(|it| it.length).sum()),
             (rows::DISK_BACKLOG, self.flusher.backlog as u64),
             (rows::LACKING_FILES, self.shelf.lacking_count() as u64),
+            (rows::LACKING_BYTES, self.shelf.lacking_bytes()),
             (rows::COPIED_FILES, self.shelf.copied_count()),
             (rows::TABLE_WRITE_FAILURE, self.failure().map_or(0, |it| 2 - u64::from(is_full(it)))),
         ] {
@@ -234,11 +275,17 @@ impl Tables {
         if let Some(Ok(answer)) = cycle.link.sources.take().as_deref().map(FeedSources::decode) {
             let Sources { own_channel, endpoints, .. } = Sources::new(&answer);
             self.shelf.set_sources(&endpoints.iter().map(|(id, _)| *id).collect::<Vec<_>>());
-            copying.get_or_insert_with(|| (own_channel, PieceStream::new(FileKind::Table)));
+            let stream = |lane| PieceStream::new(FileKind::Table, lane as i32);
+            copying.get_or_insert_with(|| (own_channel, std::array::from_fn(stream)));
         }
-        let Some((channel, stream)) = copying else { return Work::NONE.due(now + REVIEW_DELAY) };
-        self.shelf.take_request().into_iter().for_each(|it| stream.ask(it, channel, cycle.handle));
-        let sent = usize::from(stream.send(cycle));
-        Work::done(sent + stream.receive(|piece| self.shelf.on_piece(piece, now)))
+        let Some((channel, streams)) = copying else { return Work::NONE.due(now + REVIEW_DELAY) };
+        let mut done = 0;
+        for (lane, stream) in streams.iter_mut().enumerate() {
+            let request = self.shelf.take_request(lane);
+            request.into_iter().for_each(|it| stream.ask(it, channel, cycle.handle));
+            done += usize::from(stream.send(cycle));
+            done += stream.receive(|piece| self.shelf.on_piece(piece, now));
+        }
+        Work::done(done)
     }
 }

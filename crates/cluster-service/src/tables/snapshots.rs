@@ -50,6 +50,10 @@ impl Kept {
     pub(super) const fn is_known(&self) -> bool {
         self.newest.is_some()
     }
+
+    pub(super) const fn count(&self) -> usize {
+        self.ids.len()
+    }
 }
 
 impl Snapshots {

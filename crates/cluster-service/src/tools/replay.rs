@@ -94,7 +94,7 @@ impl Replayer {
     }
 
     /// Lets a typed service read the files of its snapshot, and write further ones.
-    pub fn use_disk(&mut self, files: &dyn Files, folders: Folders) {
+    pub fn use_disk(&mut self, files: &Arc<dyn Files>, folders: Folders) {
         self.host.open_store(files, folders, false);
     }
 

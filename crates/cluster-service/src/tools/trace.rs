@@ -133,6 +133,9 @@ fn signal_text(signal: Signal) -> String {
         Signal::SetLimit(limit, value) => {
             format!("an operator sets {} = {value}", limit.name())
         }
+        Signal::DiskCeiling(bytes) => format!("the ceiling of the disk is {bytes}"),
+        Signal::MemoryCeiling(bytes) => format!("the ceiling of the memory is {bytes}"),
+        Signal::Compact => "a step of compaction".to_string(),
         Signal::Secret(_) => "the leader adds to the secret".to_string(),
         Signal::Format(format) => format!("format {format} is in force"),
     }

@@ -256,7 +256,7 @@ impl ServiceFiles {
     /// A member answers a backup about one file at a time. So the feed waits for the tables.
     fn take_request(&mut self, handle: &Handle) -> Option<(FileKind, Wanted)> {
         if let Some(tables) = self.tables.as_mut().filter(|it| it.shelf.is_fetching()) {
-            return Some((FileKind::Table, tables.shelf.take_request()?));
+            return Some((FileKind::Table, tables.shelf.take_request(0)?));
         }
         let wanted = self.keeper.as_mut()?.take_request()?;
         let repeated = self.asked.filter(|(own, _)| *own == wanted.correlation_id);
@@ -380,7 +380,7 @@ impl Running {
                 && lists.get(files.newest).is_some_and(|it| !it.tables.is_empty())
             {
                 let folder = config.directory.join(tables_folder(service_id));
-                files.tables = Some(Box::new(TableFiles::new(Shelf::new(ports, folder, now))));
+                files.tables = Some(Box::new(TableFiles::new(Shelf::new(ports, folder, 1, now))));
             }
             if let Some(tables) = &mut files.tables {
                 let own =

@@ -106,6 +106,7 @@ pub(super) fn receive(member: &mut Member, queries: &mut Queries, now: Now) -> R
         || facts.is_identity_awaited && core.status().is_leading
         || core.status().election_state != ElectionState::Closed
         || core.status().halted.is_some()
+        || facts.ingress_end.is_some_and(|it| core.status().log_position > it)
     {
         return Ok(Work::NONE);
     }

@@ -97,6 +97,12 @@ pub(crate) struct Facts {
     /// through the last one could wait through any number of further ones.
     pub(crate) next_snapshot_at: Nanos,
     pub(crate) standbys: Standbys,
+    /// The free bytes on the disk of the archive, at the last check.
+    pub(crate) archive_free_bytes: Option<i64>,
+    /// For now the leader reads no clients once its log is beyond this, as a disk is nearly full.
+    pub(crate) ingress_end: Option<Position>,
+    /// Whether snapshots would give a member back room that it needs.
+    pub(crate) is_snapshot_wanted: bool,
     /// The result of a transfer of leadership, until the operator is told.
     pub(crate) transfer_result: Option<Result<MemberId, consensus::TransferError>>,
     service_positions: ServicePositions,

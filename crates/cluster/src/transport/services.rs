@@ -17,7 +17,7 @@ use wire::bytes::{DecodeError, EncodeError};
 use wire::cluster::feed::FeedSources;
 use wire::cluster::files::FileMessage;
 use wire::cluster::fingerprint::{Failed, FingerprintMessage, StateVote};
-use wire::cluster::rules::{ReleaseReport, RulesReport, SecretReport};
+use wire::cluster::rules::{ReleaseReport, RulesReport, SecretReport, UpkeepReport};
 use wire::cluster::snapshot_join::LaterSnapshotMessage;
 use wire::cluster::state_hash::StateHash;
 use wire::counters::{CounterId, CounterTypeId};
@@ -135,6 +135,8 @@ pub(crate) struct Services {
     release: Vec<u8>,
     /// Whether the typed service has last asked for a new secret.
     pub(crate) wants_secret: bool,
+    /// The last report of its container, from format 9 on.
+    pub(crate) upkeep: Option<UpkeepReport>,
     /// Whether a container has asked from where to copy events.
     pub(crate) wants_feed_sources: bool,
     pub(crate) files: ServiceFiles,
@@ -160,6 +162,7 @@ impl Services {
             rules: None,
             release: Vec::new(),
             wants_secret: false,
+            upkeep: None,
             wants_feed_sources: false,
             files: ServiceFiles::default(),
             later_snapshot: VecDeque::new(),
@@ -208,6 +211,9 @@ impl Services {
                     {
                         self.later_snapshot.truncate(1);
                         self.later_snapshot.push_back(message.payload().to_vec());
+                    }
+                    Ok(None) if UpkeepReport::decode(message.payload()).is_ok() => {
+                        self.upkeep = UpkeepReport::decode(message.payload()).ok();
                     }
                     Ok(None) if FeedSources::decode(message.payload()).is_ok() => {
                         self.wants_feed_sources = true;

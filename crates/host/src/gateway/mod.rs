@@ -96,9 +96,8 @@ impl Gateway {
         let access = Access::new(&files, &options).map_err(fail)?;
         let users = Users::new(&options).map_err(fail)?;
         let listener = server::bind(&options).map_err(fail)?;
-        // A node needs the rest.
         options.max_connections =
-            options.max_connections.min(os::process::open_files_max() / 4 * 3);
+            options.max_connections.min(os::process::OpenFiles::shares().gateway);
         let shared = Arc::new(Shared {
             timeout: duration(options.timeout),
             idle_timeout: duration(options.idle_timeout),

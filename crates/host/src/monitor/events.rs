@@ -165,7 +165,9 @@ impl EventDetector {
         let failures = self.failures.on_status(status);
         changes.extend(failures.map(|text| (Level::Warning, "HANDLER_FAILED", text)));
         let sizes = self.sizes.on_status(status).into_iter();
-        changes.extend(sizes.map(|(name, text)| (Level::Warning, name, text)));
+        let is_good = |name| matches!(name, "CLUSTER_HAS_ROOM" | "COPYING_TABLES");
+        let level = |name| if is_good(name) { Level::Info } else { Level::Warning };
+        changes.extend(sizes.map(|(name, text)| (level(name), name, text)));
         changes
             .into_iter()
             .map(|(level, name, text)| Event::new(status, level, name, text))

@@ -30,6 +30,9 @@ const LONG_STEP_RESTART_MS: i64 = 600_000;
 /// The cause of a stall of the whole cluster.
 pub(super) const COMMIT_CAUSE: &str = "commit";
 
+const MIGRATING: &str = "the services migrate their state for a switch: wait, since each start \
+                         would only repeat that (docs/services/service-versions.md)";
+
 /// What an observer has seen of one run of a consensus module, and no counter shows.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct History {
@@ -40,6 +43,8 @@ pub(super) struct History {
     recorded: (Option<i64>, Nanos),
     /// Time since the recorded position last changed. It tells a disk that hangs from a slow one.
     recording_wait_ms: i64,
+    /// Whether its service rehearses or executes a switch. So do the others then.
+    pub(super) is_migrating: bool,
 }
 
 impl History {
@@ -71,6 +76,11 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
             for (stall, cause) in status.stalls.iter_mut().filter(is_waiting).zip(&unwritable) {
                 stall.text.clone_from(cause);
             }
+            let is_service = |it: &&mut Stall| {
+                history.is_migrating
+                    && [StallCause::Service.name(), COMMIT_CAUSE].contains(&&*it.cause)
+            };
+            status.stalls.iter_mut().filter(is_service).for_each(|it| it.text = MIGRATING.into());
             status.summary = summarize(consensus, progress, &status.stalls);
             needs_restart = failure.is_none()
                 && unwritable.is_none()
@@ -86,10 +96,14 @@ pub(super) fn judge(status: &mut Status, failure: Option<String>, history: &Hist
     let problem = failure.or(unwritable).or(problem).or_else(backup_problem);
     status.problem = problem.or_else(|| feed::why_incomplete(&status.feeds));
     if let (Some(problem), count @ 1..) = (&mut status.problem, status.lacking_table_file_count) {
-        *problem += &format!("; it lacks {count} files of tables (docs/operating/repair.md)");
+        let mib = status.lacking_table_bytes.div_ceil(1 << 20);
+        *problem += &format!(
+            "; it lacks {count} files of tables with {mib} MiB (docs/operating/repair.md)"
+        );
     }
-    if let (Some(loss), Some(summary)) = (feed::loss(status), &mut status.summary) {
-        summary.text += &format!("; {loss}");
+    for flaw in [feed::loss(status), status.fullness()].into_iter().flatten() {
+        let Some(summary) = &mut status.summary else { break };
+        summary.text += &format!("; {flaw}");
         if summary.state == ClusterState::Sound {
             summary.state = ClusterState::Degraded;
         }
@@ -208,7 +222,9 @@ pub(super) fn describe_cause(cause: StallCause) -> String {
 /// ever interrupted. This also ends a series of restarts for a step that only takes long: after
 /// the restart, that step is a part of the replay.
 fn can_restart_help(consensus: &ConsensusStatus, progress: &Progress, history: &History) -> bool {
-    let may_interrupt = history.has_served && !is_in_state(consensus, ModuleState::Snapshot);
+    let may_interrupt = history.has_served
+        && !history.is_migrating
+        && !is_in_state(consensus, ModuleState::Snapshot);
     match StallCause::from_code(progress.stall_code) {
         StallCause::Recording => progress.stall_ms.min(history.recording_wait_ms) >= RESTART_MS,
         StallCause::Service if may_interrupt => {

@@ -141,6 +141,14 @@ impl Observer {
             super::sizes::read(&counters, cluster_id, &mut status);
             let directory = self.place.cluster_directory.as_deref();
             status.memory = directory.and_then(|it| self.memory.read(it, now));
+            let consensus = status.member.as_ref().and_then(|it| it.consensus.as_ref());
+            let waits = consensus
+                .and_then(|it| it.progress.as_ref())
+                .is_some_and(|it| it.service_wait_ms > 0);
+            let services = directory.filter(|_| waits).and_then(|it| MarkFile::of_cluster(it).ok());
+            self.history.is_migrating = services.is_some_and(|it| {
+                cluster_service::managed::is_migrating(&OsFiles, &it.services_directory)
+            });
         }
         judge(&mut status, problems.into_iter().next(), &self.history);
         self.state_counters = state_counters(&counters);

@@ -6,8 +6,8 @@ use std::path::Path;
 use os::memory_use::{MemoryUse, has_open_file};
 use runtime::{Nanos, Now};
 use wire::counters::table::service::{
-    DISK_BYTES, FEED_GAPS, KEY_FILL, LACKING_FILES, QUOTA_FILL, TABLE_BYTES, TABLE_ROWS,
-    TABLE_WRITE_FAILURE,
+    DISK_BYTES, FEED_GAPS, FULL, KEY_FILL, LACKING_BYTES, LACKING_FILES, QUOTA_FILL, TABLE_BYTES,
+    TABLE_ROWS, TABLE_WRITE_FAILURE,
 };
 
 use super::counters::Counters;
@@ -17,6 +17,21 @@ use super::status::{MemoryStatus, Status, TableStatus};
 const READING_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Each is reported once, until the use has fallen 10 points below it.
 const WARNING_PERCENTS: [u64; 3] = [80, 90, 100];
+
+/// A shorter copy of files is no event.
+const COPY_BYTES_MIN: u64 = 64 << 20;
+
+impl Status {
+    /// Says why the cluster refuses growth; `None` if it does not.
+    #[must_use]
+    pub fn fullness(&self) -> Option<String> {
+        let resource = self.short_of.as_ref()?;
+        Some(format!(
+            "a member is short of {resource}, so commands that let the state grow are refused \
+             (docs/operating/size.md)"
+        ))
+    }
+}
 
 /// Adds what the services have published.
 pub(super) fn read(counters: &Counters, cluster_id: Option<i32>, status: &mut Status) {
@@ -37,6 +52,10 @@ pub(super) fn read(counters: &Counters, cluster_id: Option<i32>, status: &mut St
                 status.table_file_bytes = value;
             } else if record.type_id == LACKING_FILES.type_id {
                 status.lacking_table_file_count = value;
+            } else if record.type_id == LACKING_BYTES.type_id {
+                status.lacking_table_bytes = value;
+            } else if record.type_id == FULL.type_id && value > 0 {
+                status.short_of = Some(if value == 1 { "disk" } else { "memory" }.into());
             } else if record.type_id == TABLE_WRITE_FAILURE.type_id {
                 status.table_write_failure = super::feed::write_failure(record.value);
             } else if record.type_id == TABLE_ROWS.type_id {
@@ -89,6 +108,9 @@ pub(super) struct SizeReporter {
     memory: u64,
     keys: u64,
     quota: u64,
+    is_full: bool,
+    /// The bytes of the files that were lacking at the last event about them, and at the first.
+    lacking: [u64; 2],
 }
 
 impl SizeReporter {
@@ -122,6 +144,18 @@ impl SizeReporter {
                 status.quota_fill_percent
             );
             events.push(("QUOTA_FILLING", text));
+        }
+        match (std::mem::replace(&mut self.is_full, status.short_of.is_some()), status.fullness()) {
+            (false, Some(text)) => events.push(("CLUSTER_FULL", text)),
+            (true, None) => events.push(("CLUSTER_HAS_ROOM", "the state may grow again".into())),
+            _ => {}
+        }
+        let (bytes, [last, first]) = (status.lacking_table_bytes, self.lacking);
+        if bytes > first.max(COPY_BYTES_MIN) || bytes + first / 10 < last {
+            self.lacking = [bytes, if bytes == 0 { 0 } else { first.max(bytes) }];
+            let (count, mib) = (status.lacking_table_file_count, bytes >> 20);
+            let text = format!("{count} files of tables with {mib} MiB are yet to be copied");
+            events.push(("COPYING_TABLES", text));
         }
         events
     }

@@ -59,12 +59,18 @@ pub struct Status {
     /// How much of its quota the fuller kind of tables uses.
     #[serde(default)]
     pub quota_fill_percent: u64,
+    /// Set while the cluster refuses growth: `disk` or `memory`, whichever a member is short of.
+    #[serde(default)]
+    pub short_of: Option<String>,
     /// The length of the files of the tables and keys on disk.
     #[serde(default)]
     pub table_file_bytes: u64,
     /// How many such files of snapshots are missing or damaged.
     #[serde(default)]
     pub lacking_table_file_count: u64,
+    /// The length of those.
+    #[serde(default)]
+    pub lacking_table_bytes: u64,
     /// Why these files cannot be written.
     #[serde(default)]
     pub table_write_failure: Option<String>,

@@ -40,7 +40,7 @@ runtime::config! {
         anonymous: bool = false, "coracle.gateway.anonymous";
         /// Origins of the web pages that may call, joined by commas, or `*`.
         origins: String = String::new(), "coracle.gateway.origins";
-        /// Open connections; at most three quarters of the limit of open files.
+        /// Open connections; at most what tables and node leave of the limit of open files.
         max_connections: usize = 16 << 10, "coracle.gateway.max.connections";
         /// Bytes of a body, or of a message of a WebSocket.
         max_body: usize = 1 << 20, "coracle.gateway.max.body";

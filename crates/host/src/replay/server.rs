@@ -69,7 +69,7 @@ fn serve_selected(
     };
     if let [Some(shelf), Some(scratch)] = super::TABLE_FOLDERS.map(std::env::var_os) {
         let folders = runtime::tables::Folders { shelf: shelf.into(), scratch: scratch.into() };
-        replayer.use_disk(&os::files::OsFiles, folders);
+        replayer.use_disk(&(std::sync::Arc::new(os::files::OsFiles) as _), folders);
     }
     reply(&socket, &Ok(()))?;
     let mut server = Server { replayer, batch: Vec::new(), last_batch: Vec::new(), error: None };

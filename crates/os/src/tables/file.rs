@@ -10,8 +10,10 @@ use std::{fs, os};
 
 use lsm_tree::table::Block;
 use lsm_tree::table::block::BlockType;
-use lsm_tree::{Cache, Checksum, CompressionType, DescriptorTable, InternalValue, Table};
-use runtime::tables::{TableFile, damaged, identify};
+use lsm_tree::{
+    Cache, Checksum, CompressionType, DescriptorTable, GlobalTableId, InternalValue, Table,
+};
+use runtime::tables::{TableFile, damaged, identify, lacks_descriptors};
 use tempfile::{TempDir, TempPath};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -55,6 +57,7 @@ pub(super) struct File {
     pub(super) ending: u64,
     /// `None` until a file of format 8 is surveyed.
     pub(super) census: Option<Census>,
+    number: u64,
     _home: Arc<Home>,
 }
 
@@ -87,7 +90,10 @@ impl Place {
 
     /// Opens a file of the shelf.
     pub(super) fn link(self, original: &Path, name: TableFile, ending: u64) -> io::Result<File> {
-        let named = |error| damaged(format!("{}: {error}", original.display()));
+        let named = |error| match lacks_descriptors(&error) {
+            true => error,
+            false => damaged(format!("{}: {error}", original.display())),
+        };
         if ending_of(original).map_err(named)? != (name.length, ending) {
             return Err(named(damaged("its end is damaged")));
         }
@@ -137,7 +143,7 @@ impl Place {
     fn into_file(self, table: Table, name: TableFile, ending: u64) -> io::Result<File> {
         self.path.keep()?;
         table.is_deleted.store(true, Release);
-        Ok(File { table, name, ending, census: None, _home: self.home })
+        Ok(File { table, name, ending, census: None, number: self.number, _home: self.home })
     }
 }
 
@@ -148,6 +154,10 @@ impl File {
 
     pub(super) fn last_key(&self) -> &[u8] {
         self.table.metadata.key_range.max()
+    }
+
+    pub(super) fn cache_id(&self) -> GlobalTableId {
+        (self.number, self.table.id()).into()
     }
 
     /// The length of its entries before compression.

@@ -4,7 +4,7 @@ use std::io;
 
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{InternalValue, SeqNo, ValueType};
-use runtime::tables::Batch;
+use runtime::tables::Sorted;
 
 use super::file::{File, size};
 use super::tree::{Tree, bytes_of, overlap};
@@ -15,6 +15,7 @@ const SAMPLES: u64 = 2048;
 /// Bytes before compression.
 #[derive(Default)]
 pub(super) struct Flushed {
+    pub(super) bytes: u64,
     /// Those of the new files that overlap older ones, and so have to be merged some time.
     pub(super) young_bytes: u64,
     pub(super) dead_bytes: u64,
@@ -40,7 +41,7 @@ impl Sample {
 }
 
 impl Tree {
-    pub(super) fn flush(&mut self, batch: &Batch) -> io::Result<Flushed> {
+    pub(super) fn flush(&mut self, batch: &Sorted<'_>) -> io::Result<Flushed> {
         let (mut rows, mut removals, mut longest_key) = (0, 0, 0);
         for (key, value) in batch.iter() {
             *(if value.is_some() { &mut rows } else { &mut removals }) += 1;
@@ -82,6 +83,7 @@ impl Tree {
             let index = overlap(&files, key, key).start.min(files.len().saturating_sub(1));
             files.get_mut(index).into_iter().for_each(|it| it.add_dead_bytes(bytes));
         }
+        flushed.bytes = bytes_of(&files);
         flushed.young_bytes = self.add_run(files);
         self.batches += 1;
         Ok(flushed)

@@ -22,16 +22,15 @@ use std::{fs, io};
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{Cache, DescriptorTable, SeqNo};
 use runtime::files::Files as _;
-use runtime::tables::{Batch, Bytes, Engine, Folders, Manifest, Rows, Version};
+use runtime::tables::{Batch, Bytes, Engine, Entries, Folders, Manifest, Sorted, Version};
 use tempfile::TempDir;
 
 use crate::files::OsFiles;
+use crate::process::OpenFiles;
 use file::{Caches, Home, to_io};
 use recent::{Coverage, RecentKeys};
 use tree::Tree;
 
-/// Open files of all trees together. Processes may often have only 1024.
-const DESCRIPTORS_MAX: usize = 200;
 /// One of so many keys of a batch shows whether they rise.
 const SAMPLE_STEP: usize = 64;
 /// The files of one tree may fill this share of the [`RecentKeys`] at once.
@@ -57,7 +56,7 @@ impl LsmEngine {
     pub(crate) fn new(folders: Folders, cache_bytes: u64) -> Self {
         let caches = Arc::new(Caches {
             blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes / 2)),
-            descriptors: Arc::new(DescriptorTable::new(DESCRIPTORS_MAX)),
+            descriptors: Arc::new(DescriptorTable::new(OpenFiles::shares().tables)),
             opened: 0.into(),
         });
         let recent = Arc::new(Mutex::new(RecentKeys::new(cache_bytes as usize / 2)));
@@ -86,7 +85,7 @@ impl Engine for LsmEngine {
 
 impl LsmVersion {
     /// The coverage of the version that has this batch too.
-    fn cover(&self, batch: &Batch) -> lsm_tree::Result<Option<Coverage>> {
+    fn cover(&self, batch: &Sorted<'_>) -> lsm_tree::Result<Option<Coverage>> {
         let keys = || batch.iter().map(|(key, _)| key);
         let is_out_of_order = || {
             let (inside, outside): (Vec<_>, Vec<_>) = keys()
@@ -132,17 +131,37 @@ impl Version for LsmVersion {
         Ok(entry.filter(|(_, it)| !it.is_tombstone()).map(|(_, it)| Bytes::from(&*it.value)))
     }
 
-    fn range(&self, range: Range<&[u8]>) -> Rows {
-        self.tree.rows(range)
+    fn range(&self, range: Range<&[u8]>) -> Entries {
+        self.tree.entries(range)
     }
 
     fn apply(&self, batch: &Batch) -> io::Result<Arc<dyn Version>> {
         let mut tree = Tree::clone(&self.tree);
-        let flushed = tree.flush(batch)?;
-        tree.compact(&flushed)?;
-        let (manifest, coverage) = (tree.manifest()?, self.cover(batch).map_err(to_io)?);
+        let coverage = if batch.is_empty() {
+            tree.compact_idly()?;
+            self.coverage.clone()
+        } else {
+            let batch = batch.sorted();
+            let flushed = tree.flush(&batch)?;
+            tree.compact(&flushed)?;
+            self.cover(&batch).map_err(to_io)?
+        };
+        let manifest = tree.manifest()?;
         let (tree, recent) = (Arc::new(tree), Arc::clone(&self.recent));
         Ok(Arc::new(Self { tree, manifest, coverage, recent }))
+    }
+
+    fn is_due(&self) -> bool {
+        self.tree.next_chore().is_some()
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.tree.compaction_bytes()
+    }
+
+    fn close_files(&self) {
+        let descriptors = &self.tree.home.caches.descriptors;
+        self.tree.files().for_each(|(_, it)| descriptors.remove_for_table(&it.cache_id()));
     }
 
     fn manifest(&self) -> &Manifest {

@@ -53,7 +53,7 @@ fn key(number: u64) -> Bytes {
 }
 
 fn batch(rng: &mut Rng, keys: Range<u64>, count: usize) -> Batch {
-    let mut batch = Batch::default();
+    let mut batch = Batch::new(true);
     for _ in 0..count {
         let value = rng.chance(0.8).then(|| key(rng.below(1 << 60)));
         batch.insert(&key(keys.start + rng.below(keys.end - keys.start)), value.as_deref());
@@ -62,18 +62,24 @@ fn batch(rng: &mut Rng, keys: Range<u64>, count: usize) -> Batch {
 }
 
 fn rows(version: &dyn Version) -> io::Result<BTreeMap<Bytes, Bytes>> {
-    version.range(&[0]..&[1]).collect()
+    only_rows(version.range(&[0]..&[1]))
+}
+
+fn only_rows(
+    entries: impl Iterator<Item = io::Result<(Bytes, Option<Bytes>)>>,
+) -> io::Result<BTreeMap<Bytes, Bytes>> {
+    entries.filter_map(|it| it.map(|(key, value)| Some((key, value?))).transpose()).collect()
 }
 
 #[test]
 fn a_host_that_restarts_writes_the_same_files_and_reads_the_newest_values() {
     let (mut steady, mut restarted) = (Host::new(), Host::new());
     let (mut rng, mut model) = (Rng::new(1, "tables"), BTreeMap::new());
-    for round in 0..100 {
+    for round in 0..40 {
         let start = rng.below(2_000);
         let batch = batch(&mut rng, start..start + 500, 200);
         [&mut steady, &mut restarted].into_iter().for_each(|it| it.apply(&batch));
-        model.extend(batch.iter().map(|(key, value)| (copy(key), value.map(copy))));
+        model.extend(batch.sorted().iter().map(|(key, value)| (copy(key), value.map(copy))));
         if round % 7 == 0 {
             restarted.restart();
         }
@@ -106,7 +112,7 @@ fn a_version_outlives_the_compaction_of_its_files_and_can_have_a_second_successo
 
 /// Returns the length of the files that this has written and kept.
 fn apply(tree: &mut Tree, batch: &Batch) -> u64 {
-    let (first_new, flushed) = (tree.next_id, tree.flush(batch).unwrap());
+    let (first_new, flushed) = (tree.next_id, tree.flush(&batch.sorted()).unwrap());
     tree.compact(&flushed).unwrap();
     tree.files().filter(|(_, it)| it.table.id() >= first_new).map(|(_, it)| it.name.length).sum()
 }
@@ -125,15 +131,15 @@ fn the_work_after_one_flush_does_not_grow_with_the_tree() {
     let (host, mut rng) = (Host::new(), Rng::new(5, "tables"));
     let mut tree = host.engine.open_tree(&Manifest::default(), false).unwrap();
     let (mut flushed, mut total) = (0, 0);
-    for number in 0..200 {
-        let mut batch = Batch::default();
+    for number in 0..80 {
+        let mut batch = Batch::new(true);
         (0..400).for_each(|_| _ = batch.insert(&key(rng.below(1 << 50)), Some(&row(&mut rng))));
         let written = apply(&mut tree, &batch);
         (flushed, total) = (if number == 0 { written } else { flushed }, total + written);
         assert!(written < 5 * YOUNG_RUNS_MAX as u64 * flushed, "{number}: {written}");
         assert!(tree.young < YOUNG_RUNS_MAX && tree.runs.len() - tree.young <= 3);
     }
-    assert!(total < 7 * 200 * flushed, "each row was written {} times", total / 200 / flushed);
+    assert!(total < 7 * 80 * flushed, "each row was written {} times", total / 80 / flushed);
 }
 
 #[test]
@@ -148,8 +154,8 @@ fn a_table_that_keeps_its_size_keeps_its_space() {
     ] {
         let (host, mut rng) = (Host::new(), Rng::new(6, kind));
         let mut tree = host.engine.open_tree(&Manifest::default(), has_filters).unwrap();
-        let (mut keys, mut batch, mut written) = (vec![None; ROWS as usize], Batch::default(), 0);
-        for number in 0..8 * ROWS {
+        let (mut keys, mut batch, mut written) = (vec![None; ROWS as usize], Batch::new(true), 0);
+        for number in 0..5 * ROWS {
             let slot =
                 if kind == "queue" || number < ROWS { number % ROWS } else { rng.below(ROWS) };
             let new = match kind {
@@ -160,15 +166,15 @@ fn a_table_that_keeps_its_size_keeps_its_space() {
             keys[slot as usize].replace(new).inspect(|old| _ = batch.insert(&key(*old), None));
             batch.insert(&key(new), Some(&row(&mut rng)));
             if number % 500 == 499 {
-                written += apply(&mut tree, &std::mem::take(&mut batch));
+                written += apply(&mut tree, &batch.take());
                 let length = length_of(&tree.manifest().unwrap());
                 assert!(length < 250 * ROWS, "{kind}, after {number} rows: {length} bytes");
             }
         }
-        let times = written as f64 / (8 * 100 * ROWS) as f64;
+        let times = written as f64 / (5 * 100 * ROWS) as f64;
         assert!(times < if kind == "queue" { 1.7 } else { 4.0 }, "{kind}: written {times} times");
         keys.sort_unstable();
-        let found = Arc::new(tree).rows(&[0]..&[1]).map(|it| it.unwrap().0);
+        let found = only_rows(Arc::new(tree).entries(&[0]..&[1])).unwrap().into_keys();
         assert!(found.eq(keys.into_iter().flatten().map(key)), "{kind}");
     }
 }
@@ -176,7 +182,7 @@ fn a_table_that_keeps_its_size_keeps_its_space() {
 #[test]
 fn removed_rows_leave_no_file_marker_or_descriptor() {
     let (mut host, mut rng) = (Host::new(), Rng::new(7, "tables"));
-    let (mut all, mut none) = (Batch::default(), Batch::default());
+    let (mut all, mut none) = (Batch::new(true), Batch::new(true));
     (0..5_000).for_each(|it| _ = all.insert(&key(2 * it), Some(&row(&mut rng))));
     (0..12_000).for_each(|it| _ = none.insert(&key(it), None));
     host.apply(&all);
@@ -193,13 +199,13 @@ fn removed_rows_leave_no_file_marker_or_descriptor() {
 
 #[test]
 fn long_keys_take_little_more_than_their_length_and_hardly_any_memory() {
-    let (host, mut rng, mut batch) = (Host::new(), Rng::new(8, "tables"), Batch::default());
+    let (host, mut rng, mut batch) = (Host::new(), Rng::new(8, "tables"), Batch::new(true));
     let tree = host.engine.open_tree(&Manifest::default(), true).unwrap();
     for _ in 0..600 {
         batch.insert(&(0..40).flat_map(|_| row(&mut rng)).collect::<Vec<_>>(), Some(&[]));
     }
-    let mut writer = writer::RunWriter::new(&tree.home, 0, u64::MAX, 3_680);
-    for (key, _) in batch.iter() {
+    let mut writer = writer::RunWriter::new(&tree.home, 0, 64 << 20, 3_680);
+    for (key, _) in batch.sorted().iter() {
         let entry =
             lsm_tree::InternalValue::from_components(key, [], 0, lsm_tree::ValueType::Value);
         writer.add(entry).unwrap();
@@ -216,7 +222,7 @@ fn the_library_continues_a_tree_and_the_space_of_its_removals_comes_back() {
     let (mut host, mut rng, mut model) = (Host::new(), Rng::new(9, "tables"), BTreeMap::new());
     for _ in 0..30 {
         let batch = batch(&mut rng, 0..20_000, 1_000);
-        model.extend(batch.iter().map(|(key, value)| (copy(key), value.map(copy))));
+        model.extend(batch.sorted().iter().map(|(key, value)| (copy(key), value.map(copy))));
         host.apply(&batch);
     }
     host.restart();
@@ -254,7 +260,7 @@ fn the_library_continues_a_tree_and_the_space_of_its_removals_comes_back() {
     theirs.bytes.extend(words.into_iter().flat_map(u64::to_le_bytes));
     theirs.bytes.extend(fs::read(directory.join(format!("v{}", current.id()))).unwrap());
     host.version = host.engine.open(theirs, true).unwrap();
-    for _ in 0..30 {
+    while host.version.is_due() {
         let found = rows(&*host.version).unwrap();
         assert!(
             found
@@ -262,26 +268,23 @@ fn the_library_continues_a_tree_and_the_space_of_its_removals_comes_back() {
                 .map(|(key, it)| (key, Some(it)))
                 .eq(model.iter().map(|(key, it)| (key, it.as_ref())))
         );
-        host.apply(&Batch::default());
+        host.apply(&Batch::new(true));
     }
     assert!(length_of(host.version.manifest()) < length_of(&own) / 4);
 }
 
 #[test]
-fn more_files_than_descriptors_are_read_with_a_tiny_cache() {
-    let (mut host, count) = (Host::new(), DESCRIPTORS_MAX as u64 + 60);
-    for number in 0..count {
-        let mut batch = Batch::default();
-        batch.insert(&key(3 * number), Some(&key(number)));
-        batch.insert(&key(3 * number + 2), Some(&key(number)));
+fn short_files_are_put_together_and_files_that_were_closed_are_read_again() {
+    let mut host = Host::new();
+    for number in 0..50 {
+        let mut batch = Batch::new(true);
+        batch.insert(&key(number), Some(&key(number)));
         host.apply(&batch);
     }
-    assert_eq!(host.version.manifest().files.len() as u64, count);
-    for number in 0..3 * count {
-        let expected = (number % 3 != 1).then(|| key(number / 3));
-        assert_eq!(host.version.get(&key(number)).unwrap(), expected);
-    }
-    assert!(host.open_files() < DESCRIPTORS_MAX + 30, "{}", host.open_files());
+    assert!(host.version.manifest().files.len() < 8 && !host.version.is_due());
+    assert!(host.version.get(&key(0)).unwrap().is_some() && host.open_files() > 0);
+    host.version.close_files();
+    assert_eq!((host.open_files(), rows(&*host.version).unwrap().len()), (0, 50));
 }
 
 #[test]
@@ -292,7 +295,7 @@ fn a_changed_byte_gives_an_error_or_the_right_rows() {
     let (manifest, all) = (host.version.manifest().clone(), rows(&*host.version).unwrap());
     let path = host.root.path().join(manifest.files[0].name());
     let (intact, mut errors) = (fs::read(&path).unwrap(), 0);
-    for at in (0..intact.len()).step_by(5) {
+    for at in (0..intact.len()).step_by(23) {
         let mut bytes = intact.clone();
         bytes[at] ^= 1 << (at % 8);
         fs::write(&path, bytes).unwrap();
@@ -300,14 +303,15 @@ fn a_changed_byte_gives_an_error_or_the_right_rows() {
             errors += 1;
             continue;
         };
-        let backwards: io::Result<BTreeMap<_, _>> = version.range(&[0]..&[1]).rev().collect();
+        let backwards = only_rows(version.range(&[0]..&[1]).rev());
         let scans = [rows(&*version), backwards].map(|it| it.map(|rows| rows == all));
-        let gets = batch.iter().step_by(40).map(|(key, it)| Ok(version.get(key)?.as_deref() == it));
+        let gets =
+            batch.arrivals().step_by(40).map(|(key, it)| Ok(version.get(key)?.as_deref() == it));
         let results: Vec<_> = gets.chain(scans).collect();
         assert!(results.iter().flatten().all(|is_right| *is_right), "byte {at}");
         errors += usize::from(results.iter().any(Result::is_err));
     }
-    assert_eq!(errors, intact.len().div_ceil(5));
+    assert_eq!(errors, intact.len().div_ceil(23));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use lsm_tree::merge::Merger;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::{InternalValue, SeqNo, Slice};
-use runtime::tables::{Bytes, Rows};
+use runtime::tables::{Bytes, Entries};
 
 use super::file::{File, Home, to_io};
 use super::writer::RunWriter;
@@ -86,7 +86,7 @@ impl Tree {
     }
 
     /// Opens a file only when the range gets there.
-    pub(super) fn rows(self: &Arc<Self>, range: Range<&[u8]>) -> Rows {
+    pub(super) fn entries(self: &Arc<Self>, range: Range<&[u8]>) -> Entries {
         let bounds = Slice::from(range.start)..Slice::from(range.end);
         let runs = self.runs.iter().enumerate().filter_map(|(run, files)| {
             let indexes =
@@ -95,9 +95,10 @@ impl Tree {
             Some(indexes.flat_map(move |index| tree.runs[run][index].table.range(bounds.clone())))
         });
         let entries = MvccStream::new(Merger::new(runs.collect()));
-        let entries = entries.filter(|it| !it.as_ref().is_ok_and(InternalValue::is_tombstone));
-        let row = |it: InternalValue| (Bytes::from(&*it.key.user_key), Bytes::from(&*it.value));
-        Box::new(entries.map(move |entry| entry.map(row).map_err(to_io)))
+        let copy = |it: InternalValue| {
+            (Bytes::from(&*it.key.user_key), (!it.is_tombstone()).then(|| Bytes::from(&*it.value)))
+        };
+        Box::new(entries.map(move |entry| entry.map(copy).map_err(to_io)))
     }
 
     /// The length at which a new file ends.

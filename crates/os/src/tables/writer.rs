@@ -6,11 +6,15 @@ use std::sync::Arc;
 use lsm_tree::table::Writer;
 use lsm_tree::table::filter::BloomConstructionPolicy;
 use lsm_tree::{CompressionType, InternalValue};
+use runtime::files::Files as _;
 
 use super::file::{Census, File, Home, Place, to_io};
+use crate::files::OsFiles;
 
 /// A look-up asks many filters, and each mistake costs a read of the disk.
 const FILTER_BITS_PER_KEY: f32 = 16.0;
+/// No file takes these last free bytes: a flush can be repeated, but a member needs its log.
+const LOG_BYTES: u64 = 40 << 20;
 const BLOCK_LENGTH_MIN: u32 = 4096;
 /// The index repeats one key of each block, and memory holds one key of each block of the index.
 /// So blocks grow with the keys.
@@ -43,6 +47,9 @@ impl RunWriter {
     }
 
     fn begin_file(&self) -> io::Result<(Writer, Place, Census)> {
+        if OsFiles.usable_space(self.home.directory.path())? < self.file_bytes + LOG_BYTES {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let (place, id) = (Place::new(&self.home)?, self.next_id + self.files.len() as u64);
         let writer = Writer::new(place.path.to_path_buf(), id, 0).map_err(to_io)?;
         let (writer, bits) = if self.home.has_filters {

@@ -77,6 +77,19 @@ impl<T> Task<T> {
         Self(receiver)
     }
 
+    /// Begins a task that may block, but does not sync.
+    pub fn begin(
+        queue: &mut dyn Background,
+        task: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> Self
+    where
+        T: Send + 'static,
+    {
+        let (sender, receiver) = sync_channel(1);
+        queue.run(Box::new(move || drop(sender.send(task()))));
+        Self(receiver)
+    }
+
     /// `None` while the task runs.
     pub fn poll(&self) -> io::Result<Option<T>> {
         match self.0.try_recv() {
@@ -138,9 +151,7 @@ impl Disk {
         task: impl FnOnce(&dyn Files, PathBuf) -> io::Result<T> + Send + 'static,
     ) -> Task<T> {
         let (files, folder) = (Arc::clone(&self.files), self.folder.clone());
-        let (sender, receiver) = sync_channel(1);
-        self.queue.run(Box::new(move || drop(sender.send(task(&*files, folder)))));
-        Task(receiver)
+        Task::begin(&mut *self.queue, move || task(&*files, folder))
     }
 }
 

@@ -14,7 +14,7 @@ pub use wire::cluster::files::TableFile;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::files::{File, read_exact_at};
-pub use batch::Batch;
+pub use batch::{Batch, Entry, Sorted};
 
 /// No key is longer, or empty. A bound of a range may have a few bytes more.
 pub const KEY_LENGTH_MAX: usize = 32 << 10;
@@ -23,8 +23,8 @@ const PIECE_LENGTH: u64 = 256 << 10;
 
 /// A key or a value. Most need no allocation.
 pub type Bytes = smallvec::SmallVec<[u8; 32]>;
-/// Keys with their values.
-pub type Rows = Box<dyn DoubleEndedIterator<Item = io::Result<(Bytes, Bytes)>> + Send>;
+/// Keys with their values, or with `None` where the marker of a removal is still stored.
+pub type Entries = Box<dyn DoubleEndedIterator<Item = io::Result<(Bytes, Option<Bytes>)>> + Send>;
 
 /// Where the files of a service's tables are.
 #[derive(Clone, Debug)]
@@ -55,10 +55,17 @@ pub trait Engine: Send + Sync {
 pub trait Version: Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>>;
-    /// The rows of a range that is not empty.
-    fn range(&self, range: Range<&[u8]>) -> Rows;
-    /// Flushes a batch, and compacts. This version stays as it is, also after an error.
+    /// The entries of a range that is not empty.
+    fn range(&self, range: Range<&[u8]>) -> Entries;
+    /// Flushes a batch, and compacts. This version stays as it is, also after an error. An empty
+    /// batch does a bounded share of what [is due](Self::is_due), and nothing else.
     fn apply(&self, batch: &Batch) -> io::Result<Arc<dyn Version>>;
+    /// Whether a compaction would free space, although no more rows come. Takes no I/O.
+    fn is_due(&self) -> bool;
+    /// About the most that the compactions after one batch write. Takes no I/O.
+    fn compaction_bytes(&self) -> u64;
+    /// Closes the files that are only kept open for later reads.
+    fn close_files(&self) {}
     /// With this and its files, [`Engine::open`] returns the same version.
     fn manifest(&self) -> &Manifest;
     /// Makes the file with this index in the manifest appear at a new path, without a sync.
@@ -85,6 +92,13 @@ pub fn check(file: &dyn File, expected: TableFile, pause: impl Fn()) -> io::Resu
     }
     let found = TableFile { checksum: hasher.digest128(), length };
     if found == expected { Ok(()) } else { Err(damaged("its checksum is wrong")) }
+}
+
+/// Whether the process or the host has too many open files. That says nothing about a file.
+#[must_use]
+pub fn lacks_descriptors(error: &io::Error) -> bool {
+    // `ENFILE` and `EMFILE`, which have no `ErrorKind`.
+    matches!(error.raw_os_error(), Some(23 | 24))
 }
 
 /// The error for a damaged file.

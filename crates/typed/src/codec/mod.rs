@@ -64,7 +64,7 @@ pub enum Refusal {
     Unencodable,
     #[error("the service panicked in the command, which has changed nothing")]
     Failed,
-    #[error("the command would take the tables beyond their quota, and has changed nothing")]
+    #[error("the command needs more room than a quota or a member has, and has changed nothing")]
     QuotaExceeded,
     #[error("the service admits no end users: set Service::ADMITS_USERS, and raise RULES")]
     Forbidden,

@@ -3,6 +3,7 @@
 use std::mem::replace;
 
 use cluster_service::Outbox;
+use cluster_service::disk::DiskMap;
 
 use super::migration::is_same_type;
 use super::snapshot::EMPTY_TABLE;
@@ -10,12 +11,16 @@ use crate::data::loss::Unfit;
 use crate::service::rules::Rules;
 use crate::service::versions::{CheckReport, REPORTS, path_in};
 use crate::state::Stored;
-use crate::state::disk::Scrutiny;
+use crate::state::disk::build::{Build, Failure};
+use crate::state::disk::{Scrutiny, record_of_rows};
 
 /// A conversion ends when this many paths are lost that the program has not named.
 const LOSSES_MAX: usize = 32;
 /// An empty table, list or map, and `None`, in MessagePack.
 const EMPTY_RECORDS: [&[u8]; 4] = [EMPTY_TABLE, b"\x90", b"\x80", b"\xc0"];
+
+/// The builds of tables on disk, by the names of their fields, each with its failure.
+pub(super) type Builds = Vec<(&'static str, Build, Option<Failure>)>;
 
 /// Goes on after a loss, so that one refusal names all of them.
 pub(super) struct Conversion {
@@ -91,6 +96,31 @@ impl Conversion {
                 None => return Err(cause),
             }
         }
+    }
+
+    /// Converts a table on disk as format 9 does: rows that the new types read stay as they are.
+    /// `builds` may have done that already.
+    pub(super) fn build(
+        &mut self,
+        name: &str,
+        old: &[DiskMap],
+        target: &mut dyn Stored,
+        builds: &mut Builds,
+    ) -> Result<(), String> {
+        let Some(table) = target.as_disk_table_mut() else { return Ok(()) };
+        let dropped = self.named.iter().filter_map(|it| path_in(name, it)).collect();
+        let result = match builds.iter_mut().find(|it| it.0 == name) {
+            Some((_, build, None)) => build.finish(old),
+            Some((_, build, Some(it))) if build.confirms(&it.keys, &old[0]) => Err(it.clone()),
+            _ => Build::new(table.shape(), dropped, old).finish(old),
+        };
+        let Err(Failure { cause, keys }) = result.map(|maps| table.set_maps(maps)) else {
+            return Ok(());
+        };
+        // That names the rows, and the paths of what they would lose.
+        let count = self.losses.len();
+        self.read(name, Some(target), &record_of_rows(&old[0], &keys), true)?;
+        if self.losses.len() > count { Ok(()) } else { Err(format!("{name}: {cause}")) }
     }
 
     /// Converts a whole field.

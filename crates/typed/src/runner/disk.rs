@@ -9,7 +9,8 @@
 use std::panic::resume_unwind;
 
 use cluster_service::deduplication::disk_keys;
-use cluster_service::disk::{DiskMap, Store, StoredMap};
+use cluster_service::disk::{DiskMap, Store, StoredMap, Visit, meter};
+use cluster_service::managed::Managed as _;
 use cluster_service::snapshot::{encode_words, split_words};
 
 use super::Runner;
@@ -23,8 +24,12 @@ type MapRecords = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 pub(super) struct Disk {
     /// Without one, as in tests of a service, all rows stay in the buffers.
     pub(super) store: Option<Store>,
-    /// Whether the rules in force have a table on disk.
-    pub(super) has_tables: bool,
+    /// How much may be written before a buffer can be due.
+    pub(super) slack: u64,
+    /// The sum of what was written.
+    pub(super) metered: u64,
+    /// Whether the start has to check all entries of the indexes.
+    pub(super) is_new_build: bool,
     /// The rest of the section that is being written.
     pub(super) unwritten: Option<MapRecords>,
     /// What a snapshot has, until the start. Its files may come only after its records.
@@ -37,20 +42,45 @@ enum Owner {
     Keys([i64; 2]),
 }
 
+impl Disk {
+    /// Dropping a map deletes files, so another thread does that.
+    pub(super) fn retire(&self, garbage: impl Send + 'static) {
+        if let Some(store) = &self.store {
+            store.retire(garbage);
+        }
+    }
+}
+
 impl Runner {
     /// Follows each event, so that all members seal at the same points.
     #[inline]
     pub(super) fn make_room(&mut self) {
-        let (Disk { store, has_tables, .. }, keys) = (&self.disk, disk_keys(&mut self.answers));
-        keys.tidy(store.as_ref());
-        let Some(store) = store.as_ref().filter(|_| *has_tables || !keys.periods.is_empty()) else {
-            return;
-        };
-        while store.make_room(|visit| {
-            self.service.for_each_disk_map(visit);
-            keys.for_each(visit);
-        }) {
+        disk_keys(&mut self.answers).tidy(self.disk.store.as_ref());
+        let (written, has_cloned) = meter::take();
+        self.disk.metered += written;
+        match self.disk.slack.checked_sub(written).filter(|_| !has_cloned) {
+            Some(slack) => self.disk.slack = slack,
+            None => self.seal_what_is_due(),
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn seal_what_is_due(&mut self) {
+        let Some(store) = self.disk.store.clone() else { return self.disk.slack = u64::MAX };
+        let (has_sealed, slack) =
+            store.make_room(|visit: &mut Visit<'_>| self.for_each_disk_map(visit));
+        self.disk.slack = slack;
+        if has_sealed {
             self.run.end();
+        }
+    }
+
+    /// Lets the store change the layout of each map, at a point of the log.
+    pub(super) fn rearrange_maps(&mut self, change: fn(&Store, &mut DiskMap)) {
+        if let Some(store) = self.disk.store.clone() {
+            self.run.end();
+            self.for_each_disk_map(&mut |map| change(&store, map));
+            self.disk.slack = 0;
         }
     }
 
@@ -63,9 +93,15 @@ impl Runner {
         }
     }
 
-    /// Runs a migration or a conversion.
-    pub(super) fn while_spilling<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
-        let result = Store::while_spilling(self.disk.store.clone().as_ref(), || run(self));
+    /// Runs a migration. See [`Store::while_spilling`].
+    pub(super) fn while_spilling<T>(
+        &mut self,
+        room: Option<u64>,
+        run: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.handler_mark.set_migrating(true);
+        let result = Store::while_spilling(self.disk.store.clone().as_ref(), room, || run(self));
+        self.handler_mark.set_migrating(false);
         self.stop_if_damaged();
         result
     }
@@ -127,10 +163,11 @@ impl Runner {
         // One record shows whether rows are lost with their field.
         let count = if field.is_some() { usize::MAX } else { 1 };
         let table = field.and_then(|it| it.as_disk_table_mut()).ok_or("no such table on disk");
-        let scrutiny = if is_converted { Scrutiny::AllRows } else { Scrutiny::Sample };
+        let may_differ = is_converted || self.disk.is_new_build && maps.len() > 1;
+        let scrutiny = if may_differ { Scrutiny::AllRows } else { Scrutiny::Sample };
         match table.map_err(String::from).and_then(|it| it.adopt(maps, scrutiny)) {
             Err(_) if is_converted => {
-                let mut records = row_records(maps[0].clone(), None).take(count).enumerate();
+                let mut records = row_records(&maps[0], None).take(count).enumerate();
                 records.try_for_each(|(index, it)| self.restore_field(name, &it, index == 0))
             }
             result => result.map_err(|cause| unrestorable(name, &cause)),

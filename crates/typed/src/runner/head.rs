@@ -8,6 +8,7 @@ use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT, RANDOM_FORMAT};
 
 use super::choices::LoggedChoices;
 use super::limits::LoggedLimit;
+use super::room::Room;
 use super::timers::Rounds;
 use crate::context::secret::Secret;
 use crate::data::Data;
@@ -47,6 +48,8 @@ pub(super) struct Head {
     /// `None` while the rules in force are a version that began before format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) choices: Option<LoggedChoices>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) room: Room,
 }
 
 impl Data for Head {}

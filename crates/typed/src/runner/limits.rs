@@ -9,6 +9,7 @@ use wire::cluster::rules::{DEFAULTS_FORMAT, Limit, LimitState};
 
 use super::Runner;
 use crate::context::options::Options;
+use crate::service::rules::Sizes;
 
 const KEY_TIME_WITH_DISK: Duration = Duration::from_secs(24 * 3600);
 
@@ -94,14 +95,21 @@ impl Runner {
         Ok(())
     }
 
-    /// Whether a kind of tables has grown since it had the bytes `before`, and is above its quota.
-    pub(super) fn exceeds_quota(&self, before: [u64; 2]) -> bool {
-        let bytes = self.service.table_bytes();
-        self.quotas.is_some_and(|quotas| (0..2).any(|it| bytes[it] > before[it].max(quotas[it])))
+    /// What the quotas count in memory and on disk.
+    fn counted(&self, sizes: Sizes) -> [u64; 2] {
+        let counts_timers = self.head.format < DEFAULTS_FORMAT;
+        [if counts_timers { sizes.in_memory() } else { sizes.memory }, sizes.disk]
+    }
+
+    /// Whether a kind of tables has grown, and is above its quota.
+    pub(super) fn exceeds_quota(&self, old: Sizes, new: Sizes) -> bool {
+        let [old, new] = [old, new].map(|it| self.counted(it));
+        self.quotas.is_some_and(|quotas| (0..2).any(|it| new[it] > old[it].max(quotas[it])))
     }
 
     pub(super) fn quota_fill_percent(&self) -> usize {
-        let both = self.service.table_bytes().into_iter().zip(self.quotas.into_iter().flatten());
+        let counted = self.counted(self.service.sizes());
+        let both = counted.into_iter().zip(self.quotas.into_iter().flatten());
         both.map(|(bytes, quota)| (bytes * 100 / quota.max(1)) as usize).max().unwrap_or(0)
     }
 

@@ -10,7 +10,9 @@ mod events;
 mod head;
 mod limits;
 mod migration;
+mod preparation;
 mod releases;
+mod room;
 mod signals;
 mod snapshot;
 mod timers;
@@ -23,14 +25,14 @@ use std::marker::PhantomData;
 use cluster_service::deduplication::{disk_keys, key_wait};
 use cluster_service::disk::{Store, Visit};
 use cluster_service::library::{set_counter, set_table_sizes};
-use cluster_service::managed::{HandlerMark, Managed, ReleaseState};
+use cluster_service::managed::{HandlerMark, Managed, ReleaseState, Usage};
 use cluster_service::{
     Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
 use runtime::{Nanos, Now, Work};
-use wire::cluster::rules::Signal;
-use wire::counters::table::service::QUOTA_FILL;
+use wire::cluster::rules::{DEFAULTS_FORMAT, Signal};
+use wire::counters::table::service::{FULL, QUOTA_FILL};
 use wire::numbered::envelope::{KEY_WAIT, is_member};
 
 use crate::codec::Refusal;
@@ -43,6 +45,7 @@ use background::Unwritten;
 use copies::Copies;
 use disk::Disk;
 use head::Head;
+use preparation::Preparation;
 use releases::Pause;
 use transaction::Run;
 
@@ -65,7 +68,7 @@ struct Runner {
     /// Until the log names the first rules, this is the newest version, and no part of the state.
     service: Box<dyn Rules>,
     /// See [`snapshot::find_tables`].
-    tables: Vec<(usize, u64)>,
+    tables: Vec<Option<u64>>,
     /// The options that this program has for the rules in force.
     constants: Options,
     /// The same, with the limits of the log.
@@ -102,6 +105,8 @@ struct Runner {
     pause: Option<Pause>,
     /// Its limits are left empty.
     release: ReleaseState,
+    preparation: Option<Preparation>,
+    is_replaying: bool,
     lacks_earlier_rules: bool,
     answer: Vec<u8>,
     effects: Effects,
@@ -169,7 +174,10 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn do_background_work(&mut self, cluster: &mut Cluster<'_>, now: Now) -> Work {
         self.runner.publish_sizes(cluster, now.mono);
-        Work::NONE
+        match self.runner.preparation {
+            Some(_) => self.runner.continue_preparation(now.mono),
+            None => Work::NONE,
+        }
     }
 
     fn take_snapshot(&mut self, _: &mut Cluster<'_>, writer: &mut SnapshotWriter<'_>) -> Step {
@@ -266,6 +274,8 @@ impl Runner {
             shutdown_position: None,
             pause: None,
             release: ReleaseState::default(),
+            preparation: None,
+            is_replaying: false,
             lacks_earlier_rules: false,
             answer: Vec::new(),
             effects: Effects::default(),
@@ -312,6 +322,7 @@ impl Runner {
                 fields.filter_map(|(name, it)| Some((name, it.table_size()?))),
             );
             set_counter(cluster, QUOTA_FILL, self.quota_fill_percent());
+            set_counter(cluster, FULL, self.fullness());
             self.age_copies();
         }
     }
@@ -397,6 +408,22 @@ impl Managed for Runner {
         disk_keys(&mut self.answers).for_each(visit);
     }
 
+    fn on_snapshot_request(&mut self) {
+        self.rearrange_maps(Store::align);
+    }
+
+    fn on_new_build(&mut self) {
+        self.disk.is_new_build = true;
+    }
+
+    fn set_replaying(&mut self, is_replaying: bool) {
+        self.is_replaying = is_replaying;
+    }
+
+    fn usage(&self) -> Option<Usage> {
+        (self.head.format >= DEFAULTS_FORMAT).then(|| self.usage_of_room())
+    }
+
     fn freeze(&mut self) -> bool {
         if !std::mem::take(&mut self.has_failed_in_background)
             && !self.propagates_panics
@@ -426,6 +453,9 @@ impl Managed for Runner {
     fn release_state(&self) -> Option<ReleaseState> {
         let mut state = self.release.clone();
         state.limits = self.limit_states();
+        if state.preparation > 0 {
+            state.preparation = self.progress();
+        }
         Some(state)
     }
 }

@@ -9,10 +9,13 @@ use cluster_service::managed::{Managed as _, skipped_value};
 use runtime::point::is_bug_injected;
 use wire::cluster::rules::{Choices, DEFAULTS_FORMAT, Signal};
 
-use super::conversion::Conversion;
+use super::conversion::{Builds, Conversion};
 use super::snapshot::find_tables;
 use super::transaction::Run;
 use super::{Runner, migration};
+use crate::service::rules::Rules;
+use crate::service::versions::Version;
+use crate::state::disk::build::no_room;
 
 const MANUAL: &str = "docs/services/service-versions.md";
 
@@ -106,12 +109,16 @@ impl Runner {
     }
 
     /// Changes neither the state nor its hash, because other programs may ignore the event or come
-    /// to another result.
+    /// to another result. A rehearsal of the rules in force cancels a preparation.
     pub(super) fn rehearse(&mut self, position: i64, rules: u32) {
         let range = self.head.rules + 1..=self.newest_rules();
         if !range.contains(&rules) || self.to_skip.contains(&position) {
+            self.release.attempt_rules *= u32::from(self.release.preparation == 0);
+            return self.end_preparation();
+        } else if self.is_replaying {
             return;
         }
+        let mut is_pending = false;
         self.set_running(Some(position));
         let result = self.range_to(rules).and_then(|range| {
             let declared = self.versions[*range.end()].declared;
@@ -121,12 +128,40 @@ impl Runner {
                 return Ok(());
             }
             migration::check_reports(&self.outbox, &self.versions[range.clone()])?;
+            let (room, next) = (self.head.room, range.start() + 1);
+            let copied = migration::copied_bytes(&*self.service, &self.versions[next]);
+            if room.memory_left(self.service.sizes()).is_some_and(|it| copied > it) {
+                return Err(no_room("memory"));
+            }
+            is_pending = !self.prepare(position, next);
+            match self.preparation.as_mut().and_then(|it| it.refusal.take()) {
+                Some(refusal) => return Err(refusal),
+                None if is_pending => return Ok(()),
+                None => {}
+            }
             let is_activated = self.head.is_activated();
-            self.while_spilling(|it| {
-                migration::rehearse(&mut it.service, &it.versions[range], is_activated)
+            self.migrate(Some(room.disk_left().unwrap_or(u64::MAX)), |service, versions, builds| {
+                migration::rehearse(service, (&versions[range], builds), is_activated)
             })
         });
+        if result.is_err() {
+            self.end_preparation();
+        }
         self.note_attempt(position, rules, result);
+        self.release.preparation = is_pending.into();
+    }
+
+    /// Passes on the builds that the format in force has.
+    fn migrate<T>(
+        &mut self,
+        room: Option<u64>,
+        run: impl FnOnce(&mut Box<dyn Rules>, &[Version], Option<&mut Builds>) -> T,
+    ) -> T {
+        self.while_spilling(room, |it| {
+            let mut none = (it.head.format >= DEFAULTS_FORMAT).then(Builds::new);
+            let prepared = it.preparation.as_mut().filter(|it| it.refusal.is_none());
+            run(&mut it.service, &it.versions, prepared.map(|it| &mut it.builds).or(none.as_mut()))
+        })
     }
 
     pub(super) fn on_switch(
@@ -140,8 +175,8 @@ impl Runner {
         if !self.head.is_activated() || is_bug_injected("migration-not-rehearsed") {
             let result = self.unless_skipped(cluster, 0, |this, _| {
                 let range = this.range_to(rules)?;
-                this.while_spilling(|it| {
-                    migration::run_unchecked(&mut it.service, &it.versions[range])
+                this.migrate(None, |it, versions, _| {
+                    migration::run_unchecked(it, &versions[range])
                 });
                 this.log_choices(rules, choices);
                 this.adopt(rules);
@@ -155,13 +190,21 @@ impl Runner {
         } else {
             let range = self.range_to(rules)?;
             self.set_running(Some(position));
-            self.while_spilling(|it| {
-                if it.head.format >= DEFAULTS_FORMAT {
-                    migration::check_reports(&it.outbox, &it.versions[range.clone()])?;
-                }
-                migration::commit(&mut it.service, &it.versions[range])
-            })
+            self.advance_builds(0);
+            let reports = match self.head.format >= DEFAULTS_FORMAT {
+                true => migration::check_reports(&self.outbox, &self.versions[range.clone()]),
+                false => Ok(()),
+            };
+            let earlier = reports.and_then(|()| {
+                self.migrate(None, |it, versions, builds| {
+                    migration::commit(it, &versions[range], builds)
+                })
+            });
+            earlier.map(|it| self.disk.retire(it))
         };
+        self.end_preparation();
+        // No later start has to repeat the migration, or to pass a refused switch.
+        self.release.gap_position = position;
         if result.is_ok() {
             self.log_choices(rules, choices);
             self.adopt(rules);
@@ -170,7 +213,6 @@ impl Runner {
             // the log has to record the refusal.
             self.head.refused.insert(position);
             propose(cluster, Signal::Skipped(position));
-            self.release.gap_position = position;
         }
         self.note_attempt(position, rules, result);
         Ok(())
@@ -179,13 +221,12 @@ impl Runner {
     fn note_attempt(&mut self, position: i64, rules: u32, result: Result<(), String>) {
         self.set_running(None);
         let state = &mut self.release;
-        (state.attempt_position, state.attempt_rules, state.refusal) =
-            (position, rules, result.err());
+        (state.attempt_position, state.attempt_rules) = (position, rules);
+        (state.refusal, state.preparation) = (result.err(), 0);
     }
 
     fn adopt(&mut self, rules: u32) {
         self.head.rules = rules;
-        self.disk.has_tables = self.fields().iter().any(|(_, it)| it.as_disk_table().is_some());
         self.apply_limits();
         self.apply_choices();
         let version = self.versions.iter().find(|it| it.number == rules);

@@ -1,6 +1,7 @@
-//! Executes the entries of the log about versions, skips, limits and the secret.
+//! Executes the entries of the log about versions, skips, limits, room and the secret.
 
 use cluster_service::Cluster;
+use cluster_service::disk::Store;
 use cluster_service::library::{propose, withdraw};
 use wire::cluster::rules::{Choices, Signal};
 
@@ -29,6 +30,9 @@ impl Runner {
             (Signal::Secret(part), _) if self.head.has_random() => {
                 return self.add_to_secret(part);
             }
+            (Signal::DiskCeiling(value), _) => return self.set_ceiling(true, value),
+            (Signal::MemoryCeiling(value), _) => return self.set_ceiling(false, value),
+            (Signal::Compact, _) => return self.rearrange_maps(Store::compact),
             (Signal::Begin(rules), 0) => self.on_begin(cluster, rules, Choices::default()),
             (Signal::BeginWith(rules, choices), 0) => self.on_begin(cluster, rules, choices),
             (_, 0) => return,
@@ -46,7 +50,7 @@ impl Runner {
         };
         result.unwrap_or_else(|cause| cluster.fail(cause));
         self.set_alarm(cluster);
-        self.make_room();
+        self.seal_what_is_due();
     }
 
     fn on_begin(

@@ -39,9 +39,9 @@ pub(super) fn hash_fields(fields: &[(&str, &dyn Stored)], has_variants: bool) ->
     hashes.fold(0, u64::wrapping_add)
 }
 
-/// The index and the hash of the name of each table and each set of timers, whose hashes take no
+/// For each field the hash of its name, if it is a table or a set of timers, whose hashes take no
 /// time. Only these fields write [`EMPTY_TABLE`].
-pub(super) fn find_tables(mut scratch: Box<dyn Rules>) -> Vec<(usize, u64)> {
+pub(super) fn find_tables(mut scratch: Box<dyn Rules>) -> Vec<Option<u64>> {
     let names: Vec<_> = scratch.fields().iter().map(|(name, _)| *name).collect();
     let mut is_table = |name| {
         scratch.field_mut(name).is_some_and(|field| {
@@ -49,8 +49,7 @@ pub(super) fn find_tables(mut scratch: Box<dyn Rules>) -> Vec<(usize, u64)> {
                 && field.records_after(&[]).eq([EMPTY_TABLE])
         })
     };
-    let tables = names.into_iter().enumerate().filter(|(_, name)| is_table(name));
-    tables.map(|(index, name)| (index, hash_of(&name))).collect()
+    names.into_iter().map(|name| is_table(name).then(|| hash_of(&name))).collect()
 }
 
 /// Returns the record with the name of its field, if a restore would give the same values.
@@ -137,7 +136,7 @@ impl Runner {
     ) -> Result<(), String> {
         let (field, store) = (self.service.field_mut(name), self.disk.store.as_ref());
         if let Some(pause) = &mut self.pause {
-            let result = Store::while_spilling(store, || {
+            let result = Store::while_spilling(store, None, || {
                 pause.conversion.read(name, field, record, is_first)
             });
             return result.map_err(|cause| self.unconvertible(&cause));

@@ -18,6 +18,8 @@ const TIMERS_PER_EVENT: i64 = 64;
 const EVENTS_PER_ROUND_MAX: u32 = 1_024;
 /// A round may take this many milliseconds longer than the quickest one. Commands wait that long.
 const ROUND_MS: i64 = 60;
+/// A timer for whose growth the members have no room is tried again after this time.
+const POSTPONEMENT_MS: i64 = 1_000;
 /// How many failed timers one answer lists, and one command sets again.
 const LISTED_MAX: usize = 100;
 const RETRIED_MAX: usize = 50_000;
@@ -85,6 +87,9 @@ impl Runner {
             let name = self.service.fields()[field].0;
             match self.service.field_mut(name).and_then(|it| it.as_timers_mut()) {
                 Some(timers) if refusal == Refusal::Failed => timers.fail_first(),
+                Some(timers) if refusal == Refusal::QuotaExceeded => {
+                    timers.postpone_first(time + POSTPONEMENT_MS);
+                }
                 _ => self.service.fire(field, None),
             }
             self.has_failed_timers = true;

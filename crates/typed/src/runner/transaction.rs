@@ -93,7 +93,7 @@ impl Run {
     /// Spends about as much on checkpoints as the next `Err` would cost without them.
     fn expect_more_errs(&mut self, service: &dyn Rules) {
         let must_rebuild = self.rebuilt.iter().any(|it| it.outline.is_some());
-        let bytes = if must_rebuild { service.table_bytes().iter().sum::<u64>() } else { 0 };
+        let bytes = if must_rebuild { service.sizes().total() } else { 0 };
         let cost = (bytes as usize).saturating_mul(REBUILD_COST) / self.plain_bytes.max(1);
         self.single_handlers = cost.max(SINGLE_HANDLERS_MIN);
     }
@@ -141,8 +141,7 @@ impl Runner {
         offset: i64,
         handler: Handler<'_>,
     ) -> Result<(), Refusal> {
-        // A timer has no caller to refuse, and may be what frees room.
-        let bytes = self.quotas.and_then(|_| handler.session()).map(|_| self.service.table_bytes());
+        let before = self.before_handler();
         let position = cluster.position().0 - offset;
         let mut result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
             this.begin_transaction(cluster);
@@ -165,19 +164,21 @@ impl Runner {
             handler.call(&mut **service, scope, answer)
         })?;
         let is_err = self.undoes_err && self.effects.has_answered_err && !self.effects.wants_undo;
+        let (is_undone, is_command) =
+            (is_err || self.effects.wants_undo, handler.session().is_some());
+        if before.is_some_and(|it| !self.admits_growth(it, is_command, is_undone)) {
+            result = Err(Refusal::QuotaExceeded);
+        } else if !is_undone {
+            self.commit(cluster, handler, position);
+            return result;
+        }
         if is_err {
             self.run.expect_more_errs(&*self.service);
-        } else if !self.effects.wants_undo {
-            if !bytes.is_some_and(|before| self.exceeds_quota(before)) {
-                self.commit(cluster, handler, position);
-                return result;
-            }
-            result = Err(Refusal::QuotaExceeded);
         }
         self.set_running(Some(position));
         assert!(self.undo(cluster, is_err), "cannot undo: a value does not survive its encoding");
         self.set_running(None);
-        if let Handler::Timer(field) = handler {
+        if let (Handler::Timer(field), Ok(())) = (handler, result) {
             self.service.fire(field, None);
         }
         result

@@ -14,7 +14,7 @@ use crate::context::{Context, QueryContext, Scope};
 use crate::data::Data as _;
 use crate::data::schema::{Schema, Types};
 use crate::service::{Service, ask_may_receive};
-use crate::state::{Saved, Stored};
+use crate::state::{self, Part, Saved, Stored};
 
 /// After [`Refusal::UnknownField`], the answer has the path of that field.
 type Outcome = Result<(), Refusal>;
@@ -24,6 +24,61 @@ type Outcome = Result<(), Refusal>;
 pub(crate) struct SavedRebuilt {
     copy: Saved,
     pub(crate) outline: Option<u64>,
+}
+
+/// The bytes of the tables and timers.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Sizes {
+    pub(crate) memory: u64,
+    pub(crate) disk: u64,
+    pub(crate) timers: u64,
+}
+
+impl Sizes {
+    pub(crate) const fn in_memory(self) -> u64 {
+        self.memory + self.timers
+    }
+
+    pub(crate) const fn total(self) -> u64 {
+        self.in_memory() + self.disk
+    }
+}
+
+impl<S> state::Visit<S> for Sizes {
+    #[inline(always)]
+    fn visit(&mut self, _: usize, field: &impl Part<S>) {
+        let sum = match (field.as_disk_table(), field.as_timers()) {
+            (Some(_), _) => &mut self.disk,
+            (_, Some(_)) => &mut self.timers,
+            _ => &mut self.memory,
+        };
+        *sum += field.table_size().map_or(0, |it| it.bytes() as u64);
+    }
+}
+
+/// The earliest deadline so far, and the index of its field.
+struct NextTimer(Option<(i64, usize)>);
+
+impl<S> state::Visit<S> for NextTimer {
+    #[inline(always)]
+    fn visit(&mut self, index: usize, field: &impl Part<S>) {
+        if let Some(deadline) = field.next_deadline() {
+            self.0 = self.0.filter(|it| it.0 <= deadline).or(Some((deadline, index)));
+        }
+    }
+}
+
+/// The hash of the name of each field that is a table, and the sum so far.
+struct TablesHash<'a>(&'a [Option<u64>], u64);
+
+impl<S> state::Visit<S> for TablesHash<'_> {
+    #[inline(always)]
+    fn visit(&mut self, index: usize, field: &impl Part<S>) {
+        if let Some(Some(name)) = self.0.get(index) {
+            self.1 =
+                self.1.wrapping_add(StateHasher::new().hash(name ^ field.state_hash()).finish());
+        }
+    }
 }
 
 pub(crate) trait Rules: Any + Send {
@@ -46,10 +101,9 @@ pub(crate) trait Rules: Any + Send {
     fn fire(&mut self, field: usize, scope: Option<Scope<'_>>);
     fn fields(&self) -> Vec<(&'static str, &dyn Stored)>;
     fn field_mut(&mut self, name: &str) -> Option<&mut dyn Stored>;
-    /// Combines the hashes of the fields with these indexes and these hashes of their names.
-    fn hash_of_tables(&self, tables: &[(usize, u64)]) -> u64;
-    /// The bytes of the tables in memory, and of those on disk.
-    fn table_bytes(&self) -> [u64; 2];
+    /// Combines the hashes of the fields for which `tables` has the hash of a name.
+    fn hash_of_tables(&self, tables: &[Option<u64>]) -> u64;
+    fn sizes(&self) -> Sizes;
     fn for_each_disk_map(&mut self, visit: &mut Visit<'_>);
     fn rebuild(&mut self);
     /// See [`Stored::checkpoint`].
@@ -125,8 +179,9 @@ impl<S: Service> Rules for S {
     }
 
     fn next_timer(&self) -> Option<(i64, usize)> {
-        let fields = S::FIELDS.iter().enumerate();
-        fields.filter_map(|(index, it)| Some(((it.get)(self).next_deadline()?, index))).min()
+        let mut next = NextTimer(None);
+        self.visit_fields(&mut next);
+        next.0
     }
 
     fn failed_timer_count(&self) -> usize {
@@ -151,26 +206,22 @@ impl<S: Service> Rules for S {
         Some((S::FIELDS.iter().find(|it| it.name == name)?.get_mut)(self))
     }
 
-    fn hash_of_tables(&self, tables: &[(usize, u64)]) -> u64 {
-        let hash = |&(index, name): &(usize, u64)| {
-            StateHasher::new().hash(name ^ (S::FIELDS[index].get)(self).state_hash()).finish()
-        };
-        tables.iter().map(hash).fold(0, u64::wrapping_add)
+    fn hash_of_tables(&self, tables: &[Option<u64>]) -> u64 {
+        let mut hash = TablesHash(tables, 0);
+        self.visit_fields(&mut hash);
+        hash.1
     }
 
-    fn table_bytes(&self) -> [u64; 2] {
-        let mut sums = [0; 2];
-        for field in S::FIELDS.iter().map(|it| (it.get)(self)) {
-            let bytes = field.table_size().map_or(0, |it| it.bytes() as u64);
-            sums[usize::from(field.as_disk_table().is_some())] += bytes;
-        }
-        sums
+    fn sizes(&self) -> Sizes {
+        let mut sizes = Sizes::default();
+        self.visit_fields(&mut sizes);
+        sizes
     }
 
     fn for_each_disk_map(&mut self, visit: &mut Visit<'_>) {
         for field in S::FIELDS {
             let table = (field.get_mut)(self).as_disk_table_mut();
-            table.into_iter().flat_map(|it| it.maps_mut()).for_each(&mut *visit);
+            table.into_iter().for_each(|it| it.for_each_map(visit));
         }
     }
 

@@ -32,6 +32,9 @@ pub trait State: Default + Send + 'static {
     const REBUILT: &'static [Field<Self>];
 
     #[doc(hidden)]
+    fn visit_fields(&self, visitor: &mut impl Visit<Self>);
+
+    #[doc(hidden)]
     fn rebuild_fields(&mut self);
 
     /// Whether the derive sees that the type implements [`Reports`](crate::Reports).
@@ -56,6 +59,16 @@ pub struct Field<S> {
     pub get: fn(&S) -> &dyn Part<S>,
     pub get_mut: fn(&mut S) -> &mut dyn Part<S>,
 }
+
+/// Gets each stored field with its index. Unlike a loop over [`Field`]s, this compiles to nothing
+/// for the fields that it has no use for, so it suits what follows each command.
+#[allow(missing_docs)]
+pub trait Visit<S> {
+    fn visit(&mut self, index: usize, field: &impl Part<S>);
+}
+
+/// What the checkpoint of a table counts as, so that many tables get one only now and then.
+pub(crate) const TABLE_CHECKPOINT_BYTES: usize = 16;
 
 pub(crate) type Records<'a> = Box<dyn Iterator<Item = Vec<u8>> + 'a>;
 /// What a field needs to return to a checkpoint. Its type is the field's own affair.

@@ -403,7 +403,7 @@ impl<K: Data + Ord, V: Data, R: Rows<K, V>> Stored for TableOf<K, V, R> {
     #[inline]
     fn checkpoint(&mut self, saved: &mut Saved) -> usize {
         self.begin_journal(saved);
-        0
+        crate::state::TABLE_CHECKPOINT_BYTES
     }
 
     fn release_foreign(&mut self, saved: &Saved) {

@@ -59,6 +59,8 @@ pub trait AnyTimers {
     fn describe_first(&self) -> String;
     /// Keeps the next timer as failed.
     fn fail_first(&mut self);
+    /// Moves the next timer.
+    fn postpone_first(&mut self, deadline: i64);
     /// Takes no time.
     fn failed_count(&self) -> usize;
     /// The keys of the failed timers, for people.
@@ -77,8 +79,12 @@ impl<K: Data + Ord + Clone> AnyTimers for Timers<K> {
     }
 
     fn fail_first(&mut self) {
+        self.postpone_first(FAILED);
+    }
+
+    fn postpone_first(&mut self, deadline: i64) {
         if let Some((_, key)) = self.index.by_deadline.pop_first() {
-            self.set(key, FAILED);
+            self.set(key, deadline);
         }
     }
 

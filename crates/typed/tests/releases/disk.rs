@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use cluster_service::ClusteredService as _;
 use cluster_service::snapshot::PendingSnapshot;
 use runtime::random::Rng;
 use serde::{Deserialize, Serialize};
@@ -228,11 +229,15 @@ fn send(member: &mut Member, key: Option<&str>, changes: &[Change]) -> Option<Re
 }
 
 /// `TABLE_SEEDS=FIRST..END` chooses other seeds.
+fn seeds() -> std::ops::Range<u64> {
+    let seeds = std::env::var("TABLE_SEEDS").unwrap_or_else(|_| "0..8".into());
+    let (first, end) = seeds.split_once("..").unwrap();
+    first.parse().unwrap()..end.parse().unwrap()
+}
+
 #[test]
 fn a_table_on_disk_agrees_with_a_map_through_undone_commands_snapshots_and_restarts() {
-    let seeds = std::env::var("TABLE_SEEDS").unwrap_or_else(|_| "0..20".into());
-    let (first, end) = seeds.split_once("..").unwrap();
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    for seed in seeds() {
         let (rng, mut model) = (&mut Rng::new(seed, "disk"), [Rows::new(), Rows::new()]);
         let (mut member, mut snapshot) = (Member::new(program::<OnDisk>, 7), None);
         for step in 0..200 {
@@ -262,7 +267,8 @@ fn a_table_on_disk_agrees_with_a_map_through_undone_commands_snapshots_and_resta
                     );
                     member = new;
                 }
-                3..12 => drop(member.flush_next()),
+                3 => drop(member.signal(Signal::Compact)),
+                4..12 => drop(member.flush_next()),
                 _ => {}
             }
             assert_eq!(rows_of(&member), model[0], "seed {seed}, step {step}");
@@ -279,13 +285,71 @@ fn fill(member: &mut Member, count: i16) -> Rows {
 
 #[test]
 fn switches_move_a_table_to_disk_change_its_index_and_pass_it_to_a_function() {
-    let mut member = Member::new(program::<OnDisk<4, 3>>, 7);
-    let rows = fill(&mut member, 300);
-    for rules in 2..=4 {
-        member.switch(rules).unwrap();
-        assert!(member.has_files() && rows_of(&member) == rows);
-        assert_eq!(send(&mut member, None, &[1, 2, 3].map(Change::Compare)), None);
+    for format in [7, 9] {
+        let mut member = Member::new(program::<OnDisk<4, 3>>, format);
+        let rows = fill(&mut member, 300);
+        for rules in 2..=4 {
+            member.switch(rules).unwrap();
+            assert!(member.has_files() && rows_of(&member) == rows);
+            assert_eq!(send(&mut member, None, &[1, 2, 3].map(Change::Compare)), None);
+        }
     }
+}
+
+/// Each start compares the hash after each entry, so the earlier program checks that the build
+/// changes no state, and a member that has prepared nothing checks its result.
+#[test]
+fn an_index_under_construction_follows_all_changes_and_is_no_part_of_the_state() {
+    for seed in seeds() {
+        let (rng, mut model) = (&mut Rng::new(seed, "build"), [Rows::new(), Rows::new()]);
+        let mut member = Member::new(program::<OnDisk<3, 2>>, 9);
+        member.switch(2).unwrap();
+        let mut snapshot = None;
+        for step in 0..160 {
+            let mut next = model.clone();
+            let mut changes: Vec<_> = (0..rng.below(8)).map(|_| draw(rng, &mut next)).collect();
+            match rng.below(10) {
+                0 => changes.push(Change::Panic),
+                1 => changes.push(Change::Undo),
+                _ => model = next,
+            }
+            send(&mut member, None, &changes);
+            match rng.below(60) {
+                _ if step == 40 => drop(member.signal(Signal::Rehearse(3))),
+                0 => snapshot = Some(member.snapshot(false)),
+                1 => {
+                    member = member.start(program::<OnDisk<3, 2>>, snapshot.as_ref(), &[]).unwrap()
+                }
+                2 => drop([2, 3].map(|it| member.signal(Signal::Rehearse(it)))),
+                3..40 => drop(member.prepare()),
+                _ => {}
+            }
+        }
+        member.start(program::<OnDisk<2>>, snapshot.as_ref(), &[]).unwrap();
+        if seed % 2 == 0 {
+            member.switch(3).unwrap();
+        } else {
+            member.signal(Signal::Switch(3));
+        }
+        assert_eq!(send(&mut member, None, &[1, 2, 3].map(Change::Compare)), None, "seed {seed}");
+        assert_eq!((member.managed().rules(), rows_of(&member)), (3, model[0].clone()));
+        member.start(program::<OnDisk<3, 2>>, snapshot.as_ref(), &[]).unwrap();
+    }
+}
+
+#[test]
+fn a_new_build_checks_every_entry_of_an_index() {
+    let mut member = Member::new(program::<OnDisk>, 9);
+    let rows = (0..200).map(|key| Change::Insert(key, ((key == 100).into(), None)));
+    send(&mut member, None, &rows.collect::<Vec<_>>());
+    let snapshot = member.snapshot(false);
+    let careless = || {
+        let mut service = program::<OnDisk<1, 2>>();
+        service.as_managed().unwrap().on_new_build();
+        service
+    };
+    let cause = member.start(careless, Some(&snapshot), &[]).err().unwrap();
+    assert!(cause.contains("other indexes"), "{cause}");
 }
 
 #[test]

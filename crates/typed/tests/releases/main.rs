@@ -14,6 +14,7 @@ mod member;
 mod messages;
 mod migrations;
 mod random;
+mod room;
 mod shop;
 
 mod typed {

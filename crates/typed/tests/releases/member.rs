@@ -9,13 +9,14 @@ use cluster_service::snapshot::PendingSnapshot;
 use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, Query, Step};
 use runtime::tables::Folders;
-use runtime::{Now, Ports};
+use runtime::{Nanos, Now, Ports};
 use serde::Serialize;
 use sim::world::World;
-use wire::cluster::rules::Signal;
+use wire::cluster::rules::{Alarm, PREPARED, Signal};
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 use wire::position::Position;
+use wire::time::EpochNanos;
 
 use crate::shop::first::Shop;
 use crate::typed::{Codec, Service, Typed, encode_request};
@@ -35,6 +36,7 @@ enum Entry {
     Open,
     Message(Vec<u8>),
     Signal(Signal),
+    SnapshotRequest,
     Fingerprint(u64),
 }
 
@@ -59,7 +61,7 @@ pub(crate) struct Member {
 fn with_store(program: Program, ports: &Ports) -> (Typed<Shop>, Store) {
     let (mut service, folders) = (program(), Folders { shelf: SHELF.into(), scratch: "/".into() });
     let managed = service.as_managed().unwrap();
-    let store = Store::new(&*ports.files, folders, managed.disk_memory().unwrap()).unwrap();
+    let store = Store::new(&ports.files, folders, managed.disk_memory().unwrap()).unwrap();
     let store = store.in_background();
     managed.set_store(store.clone());
     (service, store)
@@ -144,9 +146,19 @@ impl Member {
         self.cluster.position().0
     }
 
+    /// Lets the timers of the service fire that are due at this time. No start repeats that.
+    pub(crate) fn fire_alarm(&mut self, time: i64) {
+        (self.cluster.time, self.cluster.timers) = (time, [(Alarm::First.id(), 0)].into());
+        self.cluster.fire_timers();
+    }
+
     /// Does what a leader does for `coracle rules --switch`.
     pub(crate) fn switch(&mut self, rules: u32) -> Result<(), String> {
         self.signal(Signal::Rehearse(rules));
+        if self.release_state().preparation > 0 {
+            while self.prepare() {}
+            self.signal(Signal::Rehearse(rules));
+        }
         let rehearsal = self.release_state();
         rehearsal.refusal.map_or(Ok(()), Err)?;
         self.signal(Signal::SwitchWith(rules, rehearsal.attempt_choices));
@@ -155,7 +167,15 @@ impl Member {
         Ok(())
     }
 
+    /// One slice of a preparation. Returns whether more are needed.
+    pub(crate) fn prepare(&mut self) -> bool {
+        self.do_background_work(Now { mono: Nanos(0), epoch: EpochNanos(0) });
+        self.flush_next();
+        (1..PREPARED).contains(&self.release_state().preparation)
+    }
+
     pub(crate) fn snapshot(&mut self, is_of_shutdown: bool) -> Snapshot {
+        self.append(Entry::SnapshotRequest);
         while self.flush_next() {}
         let (records, position) = (self.cluster.snapshot(), self.cluster.position().0);
         Snapshot { records, position, is_of_shutdown, hash: self.hash(), entries: self.log.len() }
@@ -177,7 +197,7 @@ impl Member {
                 version.link(index, &path).unwrap();
             }
         }
-        self.managed().for_each_disk_map(&mut |map| map.settle(&store));
+        self.managed().for_each_disk_map(&mut |map| map.settle(&store, None));
         true
     }
 
@@ -231,6 +251,7 @@ impl Member {
                 self.cluster.timers = [(signal.id(), 0)].into();
                 self.cluster.fire_timers();
             }
+            Entry::SnapshotRequest => self.managed().on_snapshot_request(),
             Entry::Fingerprint(hash) if *hash != self.hash() => return Err("another hash".into()),
             Entry::Fingerprint(_) => {}
         }

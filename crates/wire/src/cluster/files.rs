@@ -138,6 +138,14 @@ messages! {
         /// From a container to its consensus module. Without `has_ended`: the next acknowledgement
         /// names a recording that is still being written, while the service goes on.
         SnapshotProgress = 2047 { log_position: i64, has_ended: bool, is_recorded: bool }
+        /// In the container's part of a snapshot: a piece of the manifest of a map whose files have
+        /// all of its rows. `hash` is that of these rows.
+        TableVersion = 2048 {
+            log_position: i64,
+            hash: i64,
+            has_filters: bool,
+            is_first: bool,
+        } [manifest]
     }
 }
 

@@ -141,6 +141,8 @@ pub const RECEIPT_LENGTH: usize = 32;
 pub const RUNNING_HANDLER_OFFSET: usize = 128;
 /// The position of a handler from which an earlier process has not returned, or 0.
 pub const INTERRUPTED_HANDLER_OFFSET: usize = 136;
+/// An i64 in that file: 1 while the service rehearses or executes a switch, otherwise 0.
+pub const MIGRATING_OFFSET: usize = 144;
 
 /// Says that a build has answered nothing beyond a position on one member, and from which state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

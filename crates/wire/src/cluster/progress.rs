@@ -112,7 +112,10 @@ impl StallCause {
                 "check that the log, catch-up and archive ports are open between the members, and \
                  the MTU of the path with `coracle doctor`"
             }
-            Self::Service => "find the call in which the service blocks, and restart the member",
+            Self::Service => {
+                "unless it migrates its state, find the call in which the service blocks, and \
+                 restart the member"
+            }
             Self::SlowService => "check the CPU time of its host, and what the service waits for",
             Self::StateDiffers => {
                 "give it the program of the others, and rebuild its state \

@@ -22,7 +22,7 @@ pub const RANDOM_FORMAT: u32 = 8;
 pub const DEFAULTS_FORMAT: u32 = 9;
 /// Raise this with each change of what format 9 stores or computes, until its sample data is
 /// committed. A build refuses the logs and snapshots of any other revision.
-const DEFAULTS_REVISION: i32 = 1;
+const DEFAULTS_REVISION: i32 = 2;
 /// How many [`Signal::Secret`]s make a new secret.
 pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them
@@ -33,11 +33,16 @@ pub const FAILED_TIMERS: &[u8] = b"\x04timers";
 const FORMAT_BIT: u32 = 1 << 31;
 /// A longer reason for a refused switch is cut to this many bytes.
 pub const REFUSAL_LENGTH_MAX: usize = 1000;
+/// See [`ReleaseReport::preparation`].
+pub const PREPARED: i32 = 1001;
 /// The highest byte of the id of a signal, less its kind.
 const SIGNAL: u8 = 0xC8;
 /// Fills the byte above a part of a secret, so that few ids of other timers look like one.
 const SECRET_TAG: i64 = 0x5E << 48;
 const SECRET_MASK: u64 = (1 << 48) - 1;
+/// The same above a ceiling of the disk, and of the memory.
+const CEILING_TAGS: [i64; 2] = [0x6D << 48, 0x6E << 48];
+const COMPACT_VALUE: i64 = 0x63_6F6D_7061_6374;
 
 /// The revision of a format that this build writes and reads; 0 if the format has none.
 #[must_use]
@@ -84,9 +89,53 @@ messages! {
             standby_rules: i32 = 0,
             /// The bits of the [`Choices`] that the program makes for `attempt_rules`.
             attempt_choices: i32 = 0,
+            /// Unless this is 0, the last rehearsal has no result, because it has only begun to
+            /// prepare tables on disk. It then rises from 1 to [`PREPARED`].
+            preparation: i32 = 0,
         } [limits, refusal]
         /// From format 8 on it follows each [`ReleaseReport`], and only to the consensus module.
         SecretReport = 1702 { is_wanted: bool }
+        /// From format 9 on, from a container to its consensus module after each measurement
+        /// (docs/internals/room.md). A ceiling that is not set has [`Limit::VALUE_MAX`].
+        UpkeepReport = 1703 {
+            /// What the ceiling of the disk limits.
+            written: i64,
+            /// What the ceiling of the memory limits.
+            memory_bytes: i64,
+            disk_ceiling: i64,
+            memory_ceiling: i64,
+            /// The ceiling that the memory of this process allows.
+            wanted_memory_ceiling: i64,
+            /// The free bytes on the disk of the tables.
+            free_bytes: i64,
+            /// How many of them flushes, compactions and snapshots may need.
+            reserved_bytes: i64,
+            /// The length of the present files.
+            file_bytes: i64,
+            /// The length of the files that only snapshots keep.
+            spare_bytes: i64,
+            /// How long the service has executed events since the last request for a snapshot.
+            busy_ms: i64,
+            /// Whether a [`Signal::Compact`] would free space.
+            is_compaction_due: bool,
+            /// Whether hardly any rows are written.
+            is_quiet: bool,
+            /// Whether the memory is so short that buffers and caches must not grow either.
+            is_memory_exhausted: bool,
+        }
+        /// From a consensus module to the others: the ceilings that this member has room for.
+        RoomReport = 1704 {
+            disk_ceiling: i64,
+            memory_ceiling: i64,
+            /// How many more bytes of log it has room for.
+            log_bytes: i64,
+            member_id: i32,
+            cluster_id: i32,
+            /// Whether snapshots would give it back room that it needs.
+            wants_snapshot: bool,
+            /// Whether it has room for a step of compaction.
+            can_compact: bool,
+        }
     }
 }
 
@@ -280,8 +329,8 @@ const fn id_of(kind: i64, value: i64) -> i64 {
     (SIGNAL as i64 + kind) << 56 | value
 }
 
-/// An entry of the log about the versions, skips, limits or secret of a typed service. It has the
-/// bytes of a timer event, which no client can forge, and every consensus module and tool knows.
+/// An entry of the log about the versions, skips, limits, room or secret of a typed service. It has
+/// the bytes of a timer event, which no client can forge, and every module and tool knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     /// The first rules of a log.
@@ -304,6 +353,12 @@ pub enum Signal {
     SetLimit(Limit, u64),
     /// The leader adds 48 random bits to the secret from which a service draws random values.
     Secret(u64),
+    /// The voters have room on their disks until this many bytes are written in all.
+    DiskCeiling(u64),
+    /// They have room for this many bytes of tables in memory.
+    MemoryCeiling(u64),
+    /// Each service does one step of the compactions that are due.
+    Compact,
 }
 
 impl Signal {
@@ -321,6 +376,9 @@ impl Signal {
             Self::Constant(limit, value) => (5, limit.pack(value)),
             Self::SetLimit(limit, value) => (6, limit.pack(value)),
             Self::Secret(part) => (8, SECRET_TAG | (part & SECRET_MASK) as i64),
+            Self::DiskCeiling(it) => (9, CEILING_TAGS[0] | (it & Limit::VALUE_MAX) as i64),
+            Self::MemoryCeiling(it) => (9, CEILING_TAGS[1] | (it & Limit::VALUE_MAX) as i64),
+            Self::Compact => (10, COMPACT_VALUE),
         };
         id_of(kind, value)
     }
@@ -336,7 +394,9 @@ impl Signal {
             .into_iter()
             .flat_map(|(limit, it)| [Self::Constant(limit, it), Self::SetLimit(limit, it)]);
         let secret = Self::Secret(value as u64 & SECRET_MASK);
-        let later = [Self::Rehearse(rules), secret];
+        let ceiling = value as u64 & Limit::VALUE_MAX;
+        let room = [Self::DiskCeiling(ceiling), Self::MemoryCeiling(ceiling), Self::Compact];
+        let later = [Self::Rehearse(rules), secret].into_iter().chain(room);
         let choices = Choices::of_bits((value >> 32) as i32);
         let chosen = [Self::BeginWith(rules, choices), Self::SwitchWith(rules, choices)];
         all.into_iter().chain(later).chain(chosen).chain(of_limits).find(|it| it.id() == id)
@@ -354,6 +414,9 @@ impl Signal {
                 | Self::Constant(..)
                 | Self::SetLimit(..)
                 | Self::Secret(_)
+                | Self::DiskCeiling(_)
+                | Self::MemoryCeiling(_)
+                | Self::Compact
         )
     }
 }
@@ -374,6 +437,7 @@ mod tests {
             gap_position: 0,
             attempt_rules: 0,
             attempt_choices: 0,
+            preparation: 0,
             format: 4,
             member_id: 0,
             cluster_id: 0,
@@ -413,6 +477,9 @@ mod tests {
         assert_eq!(of(0xCD01_0000_0000_0400), Some(Signal::Constant(Limit::KeyBytes, 1024)));
         assert_eq!(of(0xCE02_0000_0000_0009), Some(Signal::SetLimit(Limit::KeyTime, 9)));
         assert_eq!(of(0xD05E_0000_0000_0009), Some(Signal::Secret(9)));
+        assert_eq!(of(0xD16D_0000_0000_0009), Some(Signal::DiskCeiling(9)));
+        assert_eq!(of(0xD16E_0000_0000_0009), Some(Signal::MemoryCeiling(9)));
+        assert_eq!(of(0xD263_6F6D_7061_6374), Some(Signal::Compact));
         assert_eq!([0xCD00_0000_0000_0001, 0xCE08_0000_0000_0001, 0xD0 << 56].map(of), [None; 3]);
         assert_eq!([0, 1 << 63, u64::MAX, 0xC900_0100_0000_0001].map(of), [None; 4]);
     }

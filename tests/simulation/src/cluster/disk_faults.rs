@@ -46,8 +46,11 @@ impl SimulationRun {
         let faults = self.world.disk_faults(host);
         let failure_count = u32::try_from(1 + rng.below(4)).unwrap_or_default();
         match kind {
-            // Leaves up to 300 KiB free.
-            FaultKind::FullDisk => faults.set_space(faults.used() + rng.below(300 << 10)),
+            // Leaves up to 300 KiB free, or just too little for the shop to grow.
+            FaultKind::FullDisk => {
+                let least = if self.plan.has_shop && rng.chance(0.5) { 2 << 20 } else { 0 };
+                faults.set_space(faults.used() + least + rng.below(300 << 10));
+            }
             FaultKind::FailedSync => faults.fail_syncs(EVERY_OPERATION),
             FaultKind::FailedWrite => faults.fail_writes(failure_count),
             FaultKind::FailedRead => faults.fail_reads(failure_count),

@@ -538,6 +538,7 @@ impl SimulationRun {
         self.checker.check(self.world.elapsed());
         self.check_purges();
         self.check_new_snapshots();
+        self.note_short_disks();
         self.check_ready_members();
         self.check_liveness();
         self.check()?;

@@ -77,6 +77,15 @@ impl SimulationRun {
         }
     }
 
+    /// Only then may the shop refuse a command for lack of room.
+    pub(super) fn note_short_disks(&self) {
+        let free = |it| self.ports_of(it).files.usable_space(Path::new(CLUSTER_DIRECTORY));
+        let is_short = |member| free(member).is_ok_and(|it| it < 1 << 30);
+        if self.plan.has_shop && (0..self.members.len()).any(is_short) {
+            lock(&self.oracle).sales.iter_mut().for_each(|it| it.had_short_disk = true);
+        }
+    }
+
     /// `None` if the newest snapshot of each member has its files.
     pub(super) fn describe_table_lag(&self) -> Option<String> {
         let members = 0..self.plan.listed_member_count();

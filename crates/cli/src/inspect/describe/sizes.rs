@@ -17,8 +17,12 @@ pub(super) fn describe(status: &Status) -> String {
         lines.push(format!("on disk    {} in the files of tables and keys", bytes(length as f64)));
     }
     if let count @ 1.. = status.lacking_table_file_count {
-        lines.push(format!("on disk    {count} files of snapshots are missing or damaged"));
+        let length = bytes(status.lacking_table_bytes as f64);
+        lines.push(format!(
+            "on disk    {count} files of snapshots are missing or damaged, with {length}"
+        ));
     }
+    lines.extend(status.fullness().map(|it| format!("full       {it}")));
     if let percent @ 1.. = status.quota_fill_percent {
         lines.push(format!("quota      the tables use {percent} %"));
     }

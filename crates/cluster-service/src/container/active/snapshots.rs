@@ -52,7 +52,9 @@ impl Active {
         // from the last complete snapshot, so it may reach several such snapshots again. The mark
         // file stores the position of only the last one, so all earlier snapshots are skipped too.
         if cycle.mark.begin_snapshot(event.position) {
-            let task = SnapshotTask::new(event.position, rate, now);
+            let mut task = SnapshotTask::new(event.position, rate, now);
+            task.may_freeze = event.role == Role::Leader
+                && cycle.files.tables.as_ref().is_some_and(|it| it.allows_background_snapshot());
             self.snapshot = Some(Box::new(task));
             return Ok(());
         }
@@ -77,9 +79,9 @@ impl Active {
         let recording_id = match poll(task, cycle, now)? {
             Ok(recording_id) => recording_id,
             Err(work) => {
-                let Some(id) = task.unbegun_recording().filter(|_| freeze(cycle)) else {
-                    return Ok(work);
-                };
+                let id = task.unbegun_recording().filter(|_| std::mem::take(&mut task.may_freeze));
+                let Some(id) = id.filter(|_| cycle.host.freeze()) else { return Ok(work) };
+                task.is_by_all = false;
                 report(task, None, cycle);
                 self.background = self.snapshot.take();
                 Some(id)
@@ -109,13 +111,6 @@ impl Active {
         self.background = None;
         Ok(Work::done(1))
     }
-}
-
-/// Returns whether the service can go on, and yet write its present state.
-fn freeze(cycle: &mut CycleContext<'_>) -> bool {
-    cycle.host.event.role == Role::Leader
-        && cycle.files.tables.as_ref().is_some_and(|it| it.allows_background_snapshot())
-        && cycle.host.freeze()
 }
 
 fn report(task: &SnapshotTask, is_recorded: Option<bool>, cycle: &mut CycleContext<'_>) {
@@ -163,11 +158,12 @@ fn prepare_files(
         false => Err(cause.to_string()),
     };
     let (mut parts, files) = cycle.split();
-    if !Feed::prepare_snapshot(&mut parts, files, now.mono)? {
+    if !task.has_begun() && !Feed::prepare_snapshot(&mut parts, files, now.mono)? {
         return within(cycle.config.archive_timeout, "the disk does not sync the feed");
     }
     match cycle.files.tables.as_mut().map_or(Ok(true), |it| it.prepare_snapshot(cycle.host))? {
         true => Ok(true),
+        false if task.may_freeze && !task.has_begun() => Ok(true),
         false => {
             let timeout = if task.is_by_all { TABLES_TIMEOUT_BY_ALL } else { TABLES_TIMEOUT };
             within(timeout, "the disk does not write the tables")

@@ -16,8 +16,6 @@ use crate::snapshot::split_words;
 /// The time for which keys are kept has this many periods. A look-up asks the map of each, and the
 /// disk needs room for one more.
 const PERIODS: i64 = 3;
-/// The buffer of a past period is sealed if it has at least this share of the room for buffers.
-const SEALED_SHARE: usize = 16;
 
 /// A part of a [`Deduplication`](super::Deduplication) that its records do not have.
 #[derive(Clone, Debug, Default)]
@@ -77,7 +75,7 @@ impl DiskKeys {
             store.retire(map);
         }
         if let Some((_, past)) = self.periods.iter_mut().nth_back(1)
-            && past.buffered() > store.buffer_bytes / SEALED_SHARE
+            && store.is_worth_a_file(past)
         {
             store.seal(past);
         }

@@ -265,6 +265,13 @@ pub const fn disk_keys(deduplication: &mut Deduplication) -> &mut DiskKeys {
     &mut deduplication.keys.disk
 }
 
+/// What the key of the admitted request takes with this answer; 0 if it has none.
+#[inline]
+#[must_use]
+pub fn admitted_key_bytes(answers: &Deduplication, answer: &[u8]) -> usize {
+    if answers.keys.admitted.is_empty() { 0 } else { answers.keys.admitted.len() + answer.len() }
+}
+
 /// Leaves the key of the admitted request unused.
 #[inline]
 pub fn forget_key(deduplication: &mut Deduplication) {

@@ -130,6 +130,7 @@ impl Feature for DiskSpace {
         self.next_check = now.mono + CHECK_INTERVAL;
         // If the host does not report free space, the member ends when a write fails.
         let Ok(free) = self.files.usable_space(&limit.path) else { return Ok(Work::NONE) };
+        facts.archive_free_bytes = Some(free.try_into().unwrap_or(i64::MAX));
         let (level, warning) = self.watch.on_free_space(limit, free);
         let refusal = (level >= SpaceLevel::Low).then(|| session_refusal(limit, free));
         core.handle(now, Input::SessionRefusal(refusal.as_deref()));

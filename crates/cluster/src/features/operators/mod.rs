@@ -275,6 +275,7 @@ impl Connection {
             (Command::TransferLeadership, id @ 0..) => format!("transfer-leadership --to {id}"),
             (Command::TransferLeadership, _) => "transfer-leadership".to_string(),
             (Command::Rules, rules @ 1..) => format!("rules --switch {rules}"),
+            (Command::Rules, ..-1) => "rules --cancel".to_string(),
             (command, rest) => match command.packed_limit(rest).map(Limit::unpack) {
                 Some(Some((limit, value))) => {
                     format!("limits --set {}", setting_text(limit, value))

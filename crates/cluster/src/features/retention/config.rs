@@ -42,6 +42,10 @@ runtime::config! {
             "coracle.cluster.default.snapshot.interval";
         /// Growth of the log, in bytes, after which a default snapshot is due; 0 means never.
         default_log_length: u64 = 1 << 30, "coracle.cluster.default.snapshot.log.length";
+        /// A default snapshot is also due once the service has worked for this long since the last
+        /// one, which bounds the time of a replay; 0 means never.
+        default_replay_time: Interval = Interval(Nanos::from_secs(10)),
+            "coracle.cluster.default.snapshot.replay.time";
         /// Which members take default snapshots, unless `coracle.cluster.snapshot.by` is set.
         default_by: SnapshotBy = SnapshotBy::Follower, "coracle.cluster.default.snapshot.by";
         /// Unless `coracle.cluster.keep.snapshots` is set: how many snapshots a new typed cluster

@@ -1,11 +1,13 @@
 //! Tells the members which rules the typed service of each has, and what it has skipped. Puts a
-//! switch of the rules, the limits of the service and the secret of its random values into the log
-//! (docs/internals/typed.md).
+//! switch of the rules, the limits and ceilings of the service and the secret of its random values
+//! into the log (docs/internals/typed.md).
 
 mod limits;
 mod overview;
+mod room;
 mod standbys;
 mod switch;
+mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +16,8 @@ use consensus::{CorrelationId, Input, PeerMessage, ServiceInput};
 use runtime::background::Workers;
 use runtime::{Halt, Nanos, Now, Ports, Work};
 use wire::cluster::rules::{
-    DEFAULTS_FORMAT, Limit, ReleaseReport, RulesReport, SECRET_PARTS, SKIPPED_MAX, Signal,
+    DEFAULTS_FORMAT, Limit, ReleaseReport, RoomReport, RulesReport, SECRET_PARTS, SKIPPED_MAX,
+    Signal,
 };
 use wire::message::Message as _;
 use wire::position::Position;
@@ -27,6 +30,7 @@ pub(crate) use standbys::Standbys;
 use crate::features::operators::control::{Failure, Refusal, Request};
 use crate::features::{Feature, Member, Route, Rows};
 use switch::{Attempt, Switch};
+use upkeep::Upkeep;
 
 wire::counters! {
     pub const COUNTERS;
@@ -42,6 +46,8 @@ wire::counters! {
     CONSTANTS = 918, "Cluster service limit of the program";
     /// The highest version that the programs of all standbys have; 0 if no standby asks.
     STANDBY_RULES = 919, "Cluster standby rules";
+    /// For each member that prepares its tables for a switch, how far it is, in thousandths.
+    PREPARATION = 959, "Cluster switch preparation";
 }
 
 const SEND_INTERVAL: Nanos = Nanos::from_millis(200);
@@ -68,6 +74,7 @@ pub(crate) struct Rules {
     /// The position of the report whose limits the counters show.
     shown_position: Option<i64>,
     term: Term,
+    upkeep: Upkeep,
     wrong_skip: Option<String>,
 }
 
@@ -78,24 +85,30 @@ struct Term {
     /// The timers of the signals that it has proposed.
     proposed: BTreeSet<CorrelationId>,
     switch: Option<Switch>,
-    limit_change: Option<LimitChange>,
+    limit_change: Option<Change>,
+    cancellation: Option<Change>,
     /// For which rules it has last proposed its constants, and when.
     constants: Option<(i32, Nanos)>,
     next_snapshot: Option<Nanos>,
     /// The parts of the secret that it has last proposed, and when.
     secret: Option<(Vec<Signal>, Nanos)>,
+    /// The signals about room that it has last proposed.
+    upkeep: Vec<Signal>,
 }
 
 #[derive(Clone, Copy)]
-enum LimitChange {
+enum Change {
     Proposed,
     /// Its signal ends at this position, or before it.
     Appended(Position),
 }
 
 impl Feature for Rules {
-    const MESSAGES: &[Route] =
-        &[Route::of::<RulesReport<'_>>("member_id"), Route::of::<ReleaseReport<'_>>("member_id")];
+    const MESSAGES: &[Route] = &[
+        Route::of::<RulesReport<'_>>("member_id"),
+        Route::of::<ReleaseReport<'_>>("member_id"),
+        Route::of::<RoomReport>("member_id"),
+    ];
     const COUNTERS: Rows = COUNTERS;
 
     /// A member that starts has to learn what to skip before it gets the log.
@@ -109,6 +122,8 @@ impl Feature for Rules {
         if let Ok(report) = ReleaseReport::decode(bytes) {
             self.attempts.insert(report.member_id, (Attempt::of(&report), now.mono));
             return;
+        } else if let Ok(report) = RoomReport::decode(bytes) {
+            return self.upkeep.on_report(report, now.mono);
         }
         let (Ok(theirs), Some(own)) = (RulesReport::decode(bytes), member.services.rules()) else {
             return;
@@ -156,8 +171,15 @@ impl Feature for Rules {
         if is_leading && is_due {
             self.term.ask_for_snapshot(member, now.mono);
         }
+        if now.mono >= self.upkeep.next_step {
+            let signals = self.upkeep.step(member, now.mono);
+            if is_leading && member.is_steady() && !signals.is_empty() {
+                let earlier = std::mem::replace(&mut self.term.upkeep, signals.clone());
+                self.term.replace(member, earlier, signals, now);
+            }
+        }
         self.execute_requests(member, rules, now);
-        Ok(Work::NONE.due(self.next_send))
+        Ok(Work::NONE.due(self.next_send).due(self.upkeep.next_step))
     }
 }
 
@@ -171,6 +193,7 @@ impl Rules {
             sent_attempt: 0,
             shown_position: None,
             term: Term::default(),
+            upkeep: Upkeep::default(),
             wrong_skip: None,
         }
     }
@@ -207,6 +230,14 @@ impl Rules {
         for (id, newest) in all.clone() {
             counters.set_detailed(NEWEST, Some(id), || format!(" memberId={id}"), newest);
         }
+        let preparation = |id| {
+            let heard = self.attempts.get(&id).filter(|it| now - it.1 < REPORT_LIFETIME);
+            heard.map(|it| it.0.preparation.min(1000)).filter(|it| *it > 0)
+        };
+        counters.retain(PREPARATION, |id| preparation(id).is_some());
+        for (id, it) in all.clone().filter_map(|(id, _)| Some((id, preparation(id)?))) {
+            counters.set_detailed(PREPARATION, Some(id), || format!(" memberId={id}"), it.into());
+        }
         counters.set(COMMON, all.map(|(_, newest)| newest).min().unwrap_or(0));
         let standbys = settings.members.iter().filter_map(|it| self.standby_rules_at(it.id.0, now));
         counters.set(STANDBY_RULES, standbys.min().unwrap_or(0));
@@ -215,9 +246,17 @@ impl Rules {
     fn execute_requests(&mut self, member: &mut Member, rules: i32, now: Now) {
         for request in member.requests.under_way() {
             let result = match request {
-                Request::Switch(wanted) => {
+                Request::Switch(wanted) if member.requests.has(request) => {
                     let result = self.switch(member, (rules.into(), wanted.into()), now);
-                    self.term.switch.take_if(|_| result != Ok(false));
+                    let ended = self.term.switch.take_if(|_| result != Ok(false));
+                    if ended.is_some_and(|it| it.has_prepared) && result.is_err() {
+                        self.term.propose(member, Signal::Rehearse(rules.cast_unsigned()), now);
+                    }
+                    result
+                }
+                Request::CancelSwitch => {
+                    let result = self.cancel(member, rules, now);
+                    self.term.cancellation.take_if(|_| result != Ok(false));
                     result
                 }
                 Request::SetLimit(wanted) => {
@@ -252,6 +291,7 @@ impl Rules {
         let mut ids: Vec<_> = member.settings.members.iter().map(|it| it.id.0).collect();
         for &id in ids.iter().filter(|_| self.term.switch.is_none_or(Switch::is_rehearsing)) {
             match self.newest_of(id, now.mono) {
+                0 if self.term.switch.is_some_and(|it| it.has_prepared) => {}
                 0 => return Err(Refusal::Unheard(id)),
                 newest if newest < wanted => return Err(Refusal::Lacking(id)),
                 _ if self.standby_rules_at(id, now.mono).is_some_and(|it| it < wanted) => {
@@ -267,12 +307,14 @@ impl Rules {
             return Ok(false);
         };
         ids.sort_by_key(|id| *id != own_id);
-        // A member with an earlier Coracle reports no attempts.
+        let (unheard, has_prepared) = (Attempt::default(), switch.has_prepared);
+        // A member with an earlier Coracle reports no attempts, and no member prepares beside it.
         let attempt_of = |id| {
             let (attempt, time) = self.attempts.get(&id)?;
             (now.mono - *time < REPORT_LIFETIME + REPORT_LIFETIME).then_some((id, attempt))
         };
-        let attempts: Vec<_> = ids.into_iter().filter_map(attempt_of).collect();
+        let or_unheard = |id| attempt_of(id).or_else(|| has_prepared.then_some((id, &unheard)));
+        let attempts: Vec<_> = ids.into_iter().filter_map(or_unheard).collect();
         let result = switch.step(&attempts, position, now.mono);
         if let Err(error @ Refusal::Migration(id)) = result {
             let cause = attempt_of(id).map(|it| it.1.refusal.clone());
@@ -281,6 +323,42 @@ impl Rules {
         let signal = switch.signal();
         if result? {
             self.term.propose(member, signal, now);
+        }
+        Ok(false)
+    }
+
+    /// Ends a switch that is not in the log yet, and what the members have prepared for it. Returns
+    /// whether it is done.
+    fn cancel(&mut self, member: &mut Member, rules: i32, now: Now) -> Result<bool, Refusal> {
+        if !member.core.status().is_leading {
+            return Err(Refusal::NotLeader);
+        } else if !member.is_steady() || self.term.switch.is_some_and(|it| !it.is_rehearsing()) {
+            return Err(Refusal::Busy);
+        }
+        for request in member.requests.under_way() {
+            if matches!(request, Request::Switch(_)) {
+                member.requests.finish(request, &Err(Failure::Declined(Refusal::Cancelled)));
+            }
+        }
+        let earlier = Vec::from_iter(self.term.switch.take().map(Switch::signal));
+        let status = member.core.status();
+        match self.term.cancellation {
+            None => {
+                self.term.cancellation = Some(Change::Proposed);
+                self.term.replace(
+                    member,
+                    earlier,
+                    vec![Signal::Rehearse(rules.cast_unsigned())],
+                    now,
+                );
+            }
+            Some(Change::Proposed) if status.next_timer() != Some(0) => {
+                self.term.cancellation = Some(Change::Appended(status.log_position));
+            }
+            Some(Change::Appended(end)) if status.commit_position >= end => {
+                return Ok(true);
+            }
+            Some(_) => {}
         }
         Ok(false)
     }
@@ -334,13 +412,17 @@ impl Term {
         }
         let parts: Vec<_> =
             (0..SECRET_PARTS).filter_map(|_| source.entropy()).map(Signal::Secret).collect();
-        // Otherwise parts would pile up while the cluster is suspended.
-        for part in self.secret.replace((parts.clone(), now.mono)).into_iter().flat_map(|it| it.0) {
-            let correlation_id = CorrelationId(part.id());
+        let earlier = self.secret.replace((parts.clone(), now.mono)).unwrap_or_default();
+        self.replace(member, earlier.0, parts, now);
+    }
+
+    /// Takes back earlier proposals, which would otherwise pile up while the cluster is suspended.
+    fn replace(&mut self, member: &mut Member, earlier: Vec<Signal>, new: Vec<Signal>, now: Now) {
+        for correlation_id in earlier.into_iter().map(|it| CorrelationId(it.id())) {
             self.proposed.remove(&correlation_id);
             member.core.handle(now, Input::Service(ServiceInput::CancelTimer { correlation_id }));
         }
-        parts.into_iter().for_each(|part| self.propose(member, part, now));
+        new.into_iter().for_each(|signal| self.propose(member, signal, now));
     }
 
     /// Returns whether it is done.
@@ -364,13 +446,13 @@ impl Term {
             _ if state.logged_constant != Some(state.constant) => {}
             // Also for the value that the service has: this member may have been replaced unawares.
             None => {
-                self.limit_change = Some(LimitChange::Proposed);
+                self.limit_change = Some(Change::Proposed);
                 self.propose(member, Signal::SetLimit(limit, logged), now);
             }
-            Some(LimitChange::Proposed) if status.next_timer() != Some(0) => {
-                self.limit_change = Some(LimitChange::Appended(status.log_position));
+            Some(Change::Proposed) if status.next_timer() != Some(0) => {
+                self.limit_change = Some(Change::Appended(status.log_position));
             }
-            Some(LimitChange::Appended(end))
+            Some(Change::Appended(end))
                 if status.commit_position >= end && state.value == result =>
             {
                 return Ok(true);
@@ -380,7 +462,7 @@ impl Term {
         Ok(false)
     }
 
-    /// After a conversion or a refused switch, so that no later start has to pass that position.
+    /// After a conversion or a switch, so that no later start has to pass that position.
     fn ask_for_snapshot(&mut self, member: &mut Member, now: Nanos) {
         let gap = member.services.release().map_or(0, |it| it.gap_position);
         if gap == 0

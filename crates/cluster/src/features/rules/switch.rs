@@ -2,18 +2,22 @@
 //!
 //! ```text
 //! Rehearsing --all members have succeeded--> Switching
+//!    ^   | all have prepared their tables on disk
+//!    '---'
 //! ```
 //!
 //! A rehearsal changes no state, so after a refusal any program can replay the log: the earlier
 //! one, and one with a corrected migration.
 
 use runtime::Nanos;
-use wire::cluster::rules::{Choices, ReleaseReport, Signal};
+use wire::cluster::rules::{Choices, PREPARED, ReleaseReport, Signal};
 
 use super::Refusal;
 
 /// How long after the leader's rehearsal those of the others may end.
 const FOLLOWER_TIMEOUT: Nanos = Nanos::from_secs(60);
+/// How long all preparations may stand still. A member that restarts is silent meanwhile.
+const PREPARATION_TIMEOUT: Nanos = Nanos::from_secs(600);
 
 /// The last rehearsal or switch of a member's service.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +31,8 @@ pub(super) struct Attempt {
     pub(super) refusal: String,
     /// See [`ReleaseReport::standby_rules`].
     pub(super) standby_rules: i32,
+    /// See [`ReleaseReport::preparation`].
+    pub(super) preparation: i32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +45,10 @@ pub(super) struct Switch {
     is_rehearsing: bool,
     /// Set when the leader's rehearsal has succeeded.
     deadline: Option<Nanos>,
+    /// Whether a member has begun to prepare its tables.
+    pub(super) has_prepared: bool,
+    /// The sum of how far they were at the last step.
+    preparations: i32,
 }
 
 impl Attempt {
@@ -50,13 +60,23 @@ impl Attempt {
             choices: Choices::of_bits(report.attempt_choices),
             refusal: String::from_utf8_lossy(report.refusal).into_owned(),
             standby_rules: report.standby_rules,
+            preparation: report.preparation,
         }
     }
 }
 
 impl Switch {
     pub(super) const fn new(rules: u32, is_rehearsing: bool, after: i64) -> Self {
-        Self { rules, choices: Choices::of_bits(0), after, is_rehearsing, deadline: None }
+        let (choices, deadline) = (Choices::of_bits(0), None);
+        Self {
+            rules,
+            choices,
+            after,
+            is_rehearsing,
+            deadline,
+            has_prepared: false,
+            preparations: 0,
+        }
     }
 
     pub(super) const fn is_rehearsing(self) -> bool {
@@ -90,12 +110,21 @@ impl Switch {
         if !self.is_rehearsing {
             return Ok(false);
         }
+        let preparations = attempts.iter().map(|it| it.1.preparation).sum();
+        if std::mem::replace(&mut self.preparations, preparations) != preparations {
+            (self.has_prepared, self.deadline) = (true, Some(now + PREPARATION_TIMEOUT));
+        }
         let deadline = *self.deadline.get_or_insert(now + FOLLOWER_TIMEOUT);
-        *self = match attempts.iter().find(|it| !is_same(it.1)) {
-            None => Self { choices: own.choices, ..Self::new(self.rules, false, log_position) },
+        let is_preparing = |it: &Attempt| (1..PREPARED).contains(&it.preparation);
+        let lacking = attempts.iter().find(|it| !is_same(it.1));
+        *self = match lacking.or_else(|| attempts.iter().find(|it| is_preparing(it.1))) {
+            None if preparations > 0 => Self { after: log_position, ..*self },
+            None => {
+                Self { choices: own.choices, after: log_position, is_rehearsing: false, ..*self }
+            }
             Some((id, _)) if now >= deadline => return Err(Refusal::Unrehearsed(*id)),
-            // It has started from a snapshot that follows the rehearsal.
-            Some((_, it)) if it.log_position >= own.position => {
+            // It has started since, and a start repeats no rehearsal.
+            Some((_, it)) if !is_same(it) && it.log_position >= own.position => {
                 Self { after: log_position, ..*self }
             }
             Some(_) => return Ok(false),
@@ -144,6 +173,19 @@ mod tests {
             step(&mut switch, [&attempt(320, 320, "late"), &done], 2),
             Err(Refusal::Migration(0))
         );
+    }
+
+    #[test]
+    fn the_rehearsal_is_repeated_once_all_members_have_prepared_however_long_that_takes() {
+        let at = |preparation| Attempt { preparation, ..attempt(192, 192, "") };
+        let mut switch = Switch::new(2, true, 128);
+        for (seconds, preparation) in [(0, 1), (500, 2), (1_000, 1_000)] {
+            assert_eq!(step(&mut switch, [&at(PREPARED), &at(preparation)], seconds), Ok(false));
+        }
+        let all = [&at(PREPARED), &at(1_000)];
+        assert_eq!(step(&mut switch.clone(), all, 1_600), Err(Refusal::Unrehearsed(1)));
+        assert_eq!(step(&mut switch, [&at(PREPARED), &at(PREPARED)], 1_001), Ok(true));
+        assert_eq!(switch.signal(), Signal::Rehearse(2));
     }
 
     #[test]

@@ -1,18 +1,23 @@
-//! [`Fetch`]: gets the files that a shelf lacks from other members, one file at a time.
+//! [`Fetch`]: gets the files that a shelf lacks from other members. Each lane gets one at a time.
 
 use std::collections::BTreeMap;
 
 use wire::cluster::files::{FilePiece, PieceStatus, TableFile};
 
+use crate::snapshot_files::Wanted;
 use crate::snapshot_files::download::{Answer, Download};
 use crate::sources::{Next, Pace};
 use crate::{Nanos, Now};
 
 pub(super) struct Fetch {
-    pub(super) download: Download,
-    lacking: Vec<TableFile>,
+    lanes: Vec<Lane>,
+    pub(super) lacking: Vec<TableFile>,
     /// The number of rounds without success, and when the next may begin.
     failures: BTreeMap<TableFile, (u32, Nanos)>,
+}
+
+struct Lane {
+    download: Download,
     round: Option<Round>,
 }
 
@@ -23,6 +28,7 @@ struct Round {
     step: Step,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Ask,
     Received,
@@ -30,24 +36,29 @@ enum Step {
 }
 
 impl Fetch {
-    pub(super) const fn new(now: Now) -> Self {
+    pub(super) fn new(lane_count: usize, now: Now) -> Self {
         // A source may still answer an earlier process. The ids of the feed are positive.
-        let download = Download::new(Pace::DEFAULT, now.mono.0 | i64::MIN);
-        Self { download, lacking: Vec::new(), failures: BTreeMap::new(), round: None }
+        let first_id = |lane: usize| now.mono.0.wrapping_add((lane as i64) << 58) | i64::MIN;
+        let lane = |it| Lane { download: Download::new(Pace::DEFAULT, first_id(it)), round: None };
+        let lanes = (0..lane_count).map(lane).collect();
+        Self { lanes, lacking: Vec::new(), failures: BTreeMap::new() }
+    }
+
+    /// Each lane begins with another one.
+    pub(super) fn set_sources(&mut self, ids: &[i32]) {
+        for (index, lane) in self.lanes.iter_mut().enumerate() {
+            lane.download.set_ids((0..ids.len()).map(|it| ids[(index + it) % ids.len()]));
+        }
     }
 
     pub(super) fn want(&mut self, lacking: Vec<TableFile>) {
-        self.round.take_if(|it| !lacking.contains(&it.file));
+        self.lanes.iter_mut().for_each(|it| _ = it.round.take_if(|it| !lacking.contains(&it.file)));
         self.failures = lacking.iter().filter_map(|it| self.failures.remove_entry(it)).collect();
         self.lacking = lacking;
     }
 
-    pub(super) const fn lacking_count(&self) -> usize {
-        self.lacking.len()
-    }
-
-    pub(super) const fn is_busy(&self) -> bool {
-        self.round.is_some()
+    pub(super) fn is_busy(&self) -> bool {
+        self.lanes.iter().any(|it| it.round.is_some())
     }
 
     pub(super) fn has_failed(&self, file: &TableFile) -> bool {
@@ -56,53 +67,72 @@ impl Fetch {
 
     /// Returns whether a round has ended without success.
     pub(super) fn poll(&mut self, now: Nanos) -> bool {
-        let is_due = |file: &&TableFile| self.failures.get(file).is_none_or(|it| now >= it.1);
-        if self.round.is_none()
-            && self.download.ids.is_some()
-            && let Some(&file) = self.lacking.iter().find(is_due)
-        {
-            self.download.begin_round();
-            self.round = Some(Round { file, copies: Vec::new(), step: Step::Ask });
+        let mut has_failed = false;
+        for index in 0..self.lanes.len() {
+            let is_due = |file: &&TableFile| {
+                let mut rounds = self.lanes.iter().flat_map(|it| &it.round);
+                self.failures.get(file).is_none_or(|it| now >= it.1)
+                    && rounds.all(|it| it.file != **file)
+            };
+            let is_free =
+                self.lanes[index].round.is_none() && self.lanes[index].download.ids.is_some();
+            let next = is_free.then(|| self.lacking.iter().find(is_due).copied()).flatten();
+            let Lane { download, round } = &mut self.lanes[index];
+            if let Some(file) = next {
+                download.begin_round();
+                *round = Some(Round { file, copies: Vec::new(), step: Step::Ask });
+            }
+            let Some(Round { file, step: Step::Ask, .. }) = *round else { continue };
+            if download.poll(|| file.name(), now) == Next::Exhausted {
+                let (rounds, due) = self.failures.entry(file).or_default();
+                *rounds = rounds.saturating_add(1);
+                (*due, *round, has_failed) = (now + Pace::DEFAULT.pause(*rounds), None, true);
+            }
         }
-        let Some(Round { file, step: Step::Ask, .. }) = self.round else { return false };
-        if self.download.poll(|| file.name(), now) != Next::Exhausted {
-            return false;
-        }
-        let (rounds, due) = self.failures.entry(file).or_default();
-        *rounds = rounds.saturating_add(1);
-        (*due, self.round) = (now + Pace::DEFAULT.pause(*rounds), None);
-        true
+        has_failed
     }
 
+    pub(super) fn take_request(&mut self, lane: usize) -> Option<Wanted> {
+        self.lanes[lane].download.request.take()
+    }
+
+    /// A lane knows its own pieces by their correlation id.
     pub(super) fn on_piece(&mut self, piece: &FilePiece<'_>, now: Nanos) {
-        let Some(Round { file, copies, step: step @ Step::Ask }) = &mut self.round else { return };
         let has_bytes = matches!(piece.status, PieceStatus::Stored | PieceStatus::Unreadable);
-        let length = usize::try_from(piece.length).unwrap_or(0).min(file.length as usize);
-        let answer = self.download.on_piece(piece, has_bytes.then_some(length), now);
-        if let Some(Answer::Bytes(mut bytes)) = answer {
-            bytes.resize(file.length as usize, 0);
-            copies.push(bytes);
-            *step = Step::Received;
+        for Lane { download, round } in &mut self.lanes {
+            let Some(Round { file, copies, step: step @ Step::Ask }) = round else { continue };
+            let length = usize::try_from(piece.length).unwrap_or(0).min(file.length as usize);
+            let answer = download.on_piece(piece, has_bytes.then_some(length), now);
+            if let Some(Answer::Bytes(mut bytes)) = answer {
+                bytes.resize(file.length as usize, 0);
+                copies.push(bytes);
+                *step = Step::Received;
+            }
         }
     }
 
-    /// The copies to try, once another one has come.
+    /// The copies to try, once another one has come. One file is stored at a time.
     pub(super) fn take_copies(&mut self) -> Option<(TableFile, Vec<Vec<u8>>)> {
-        let round = self.round.as_mut().filter(|it| matches!(it.step, Step::Received))?;
+        let round = self.round_at(Step::Received)?.as_mut()?;
         round.step = Step::Storing;
         Some((round.file, std::mem::take(&mut round.copies)))
     }
 
     /// They do not make the file, so the next source is asked.
     pub(super) fn on_unfit(&mut self, copies: Vec<Vec<u8>>) {
-        if let Some(round) = self.round.as_mut().filter(|it| matches!(it.step, Step::Storing)) {
+        if let Some(Some(round)) = self.round_at(Step::Storing) {
             (round.copies, round.step) = (copies, Step::Ask);
         }
     }
 
     /// They have made the file, or the disk has failed.
     pub(super) fn end(&mut self) {
-        self.round.take_if(|it| matches!(it.step, Step::Storing));
+        self.round_at(Step::Storing).map(Option::take);
+    }
+
+    fn round_at(&mut self, step: Step) -> Option<&mut Option<Round>> {
+        let mut rounds = self.lanes.iter_mut().map(|it| &mut it.round);
+        rounds.find(|it| it.as_ref().is_some_and(|it| it.step == step))
     }
 }
 
@@ -111,14 +141,17 @@ mod tests {
     use wire::time::EpochNanos;
 
     use super::*;
-    use crate::snapshot_files::Wanted;
 
     const FILES: [TableFile; 2] =
         [TableFile { checksum: 1, length: 2 }, TableFile { checksum: 2, length: 2 }];
 
     fn fetch_from(sources: &[i32]) -> Fetch {
-        let mut fetch = Fetch::new(Now { mono: Nanos(0), epoch: EpochNanos(0) });
-        fetch.download.set_ids(sources.iter().copied());
+        with_lanes(1, sources)
+    }
+
+    fn with_lanes(count: usize, sources: &[i32]) -> Fetch {
+        let mut fetch = Fetch::new(count, Now { mono: Nanos(0), epoch: EpochNanos(0) });
+        fetch.set_sources(sources);
         fetch.want(FILES.to_vec());
         fetch
     }
@@ -126,7 +159,7 @@ mod tests {
     fn requests(fetch: &mut Fetch, millis: std::ops::Range<i64>) -> Vec<Wanted> {
         let poll = |at| {
             fetch.poll(Nanos::from_millis(at));
-            fetch.download.request.take()
+            fetch.take_request(0)
         };
         millis.filter_map(poll).collect()
     }
@@ -139,6 +172,17 @@ mod tests {
         let correlation_id = to.correlation_id;
         let piece = FilePiece { correlation_id, length: 2, offset, status, name: b"", bytes };
         fetch.on_piece(&piece, Nanos(0));
+    }
+
+    #[test]
+    fn lanes_get_different_files_from_different_members() {
+        let mut fetch = with_lanes(3, &[1, 2]);
+        fetch.poll(Nanos(0));
+        let asked = Vec::from_iter((0..3).filter_map(|lane| fetch.take_request(lane)));
+        assert_eq!(ids(&asked), [1, 2]);
+        answer(&mut fetch, &asked[1], PieceStatus::Stored, 0, b"xy");
+        assert_eq!(fetch.take_copies(), Some((FILES[1], vec![b"xy".to_vec()])));
+        assert_eq!(fetch.take_copies(), None);
     }
 
     #[test]

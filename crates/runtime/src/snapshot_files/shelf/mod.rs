@@ -16,7 +16,7 @@ use wire::cluster::files::{FilePiece, TableFile};
 
 use super::disk::{Disk, POLL_INTERVAL, RETRY_INTERVAL};
 use super::{Stored, Task, Wanted};
-use crate::tables::Version;
+use crate::tables::{Version, lacks_descriptors};
 use crate::{Nanos, Now, Ports, Work};
 use fetch::Fetch;
 use folder::NewFiles;
@@ -66,9 +66,9 @@ enum Done {
 }
 
 impl Shelf {
-    /// Touches no file yet.
+    /// It copies `lanes` files at a time. Touches no file yet.
     #[must_use]
-    pub fn new(ports: &Ports, folder: PathBuf, now: Now) -> Self {
+    pub fn new(ports: &Ports, folder: PathBuf, lanes: usize, now: Now) -> Self {
         Self {
             disk: Disk::new(ports, folder.clone(), 0),
             reader: Disk::new(ports, folder, 0),
@@ -78,7 +78,7 @@ impl Shelf {
             damaged: BTreeSet::new(),
             suspects: BTreeSet::new(),
             offered: Vec::new(),
-            fetch: Fetch::new(now),
+            fetch: Fetch::new(lanes, now),
             task: None,
             next_task: now.mono,
             next_sweep: now.mono,
@@ -118,7 +118,7 @@ impl Shelf {
 
     /// The ids of the members to copy from.
     pub fn set_sources(&mut self, ids: &[i32]) {
-        self.fetch.download.set_ids(ids.iter().copied());
+        self.fetch.set_sources(ids);
     }
 
     /// Whether the file is durable, and not known to be damaged.
@@ -142,7 +142,13 @@ impl Shelf {
     /// How many needed files it lacks.
     #[must_use]
     pub const fn lacking_count(&self) -> usize {
-        self.fetch.lacking_count()
+        self.fetch.lacking.len()
+    }
+
+    /// The length of these files.
+    #[must_use]
+    pub fn lacking_bytes(&self) -> u64 {
+        self.fetch.lacking.iter().map(|it| it.length).sum()
     }
 
     /// How many files have come from other members.
@@ -151,10 +157,9 @@ impl Shelf {
         self.copied_count
     }
 
-    /// The length of all its files.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.present.iter().flatten().map(|it| it.length).sum()
+    /// All its files.
+    pub fn files(&self) -> impl Iterator<Item = &TableFile> {
+        self.present.iter().flatten()
     }
 
     /// Whether no deletion is due or under way.
@@ -165,7 +170,7 @@ impl Shelf {
 
     /// Whether a source is being asked.
     #[must_use]
-    pub const fn is_fetching(&self) -> bool {
+    pub fn is_fetching(&self) -> bool {
         self.fetch.is_busy()
     }
 
@@ -180,9 +185,9 @@ impl Shelf {
         std::mem::take(&mut self.has_damaged_version)
     }
 
-    /// The request that is to be sent now.
-    pub const fn take_request(&mut self) -> Option<Wanted> {
-        self.fetch.download.request.take()
+    /// The request that is to be sent now. Each lane needs a stream of its own for the answers.
+    pub fn take_request(&mut self, lane: usize) -> Option<Wanted> {
+        self.fetch.take_request(lane)
     }
 
     /// Takes a part of the answer.
@@ -252,6 +257,9 @@ impl Shelf {
                 *present = files;
             }
             Done::Checked(file, result) => {
+                if result.as_ref().is_err_and(lacks_descriptors) {
+                    return result;
+                }
                 self.suspects.remove(&file);
                 match result {
                     Ok(()) => drop(self.damaged.remove(&file)),

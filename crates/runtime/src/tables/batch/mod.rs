@@ -1,297 +1,305 @@
 //! [`Batch`]: the changes of a tree that are in no file yet.
 //!
-//! A `BTreeMap` of single entries misses the cache at each level, and allocates for each row. Here
-//! a leaf packs its entries, and is searched without reading most of them.
+//! A change appends to one array. The entries are sorted only when a range or a flush needs that.
 
-mod directory;
+mod order;
+#[cfg(test)]
+mod tests;
 
-use std::hint::black_box;
-use std::ops::Range;
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::{Mutex, PoisonError};
 
-use smallvec::SmallVec;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry as Place;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Bytes;
-use directory::{Directory, Place};
+use order::Runs;
+pub use order::Sorted;
 
-/// A leaf is split when it has this many entries.
-const ENTRIES_MAX: usize = 64;
-/// With fewer, they go to the leaf before it.
-const ENTRIES_MIN: usize = 16;
-/// A new leaf gets at most this much memory for entries to come.
-const SPARE_BYTES_MAX: usize = 4096;
 /// Each entry begins with the length of its key, u16, and that of its value, i32: -1 for none.
 const HEADER_LENGTH: usize = 6;
+/// The memory of an entry's slot and of its place in a run.
+const SLOT_BYTES: usize = 12;
+/// The same of its place in the hash table.
+const HASH_BYTES: usize = 12;
+/// Set in a slot whose value at the checkpoint is in the journal.
+const SAVED: u64 = 1 << 63;
+/// Less garbage is not worth a copy, and a smaller array grows by this much.
+const SPARE_BYTES: usize = 32 << 10;
 
 /// A key with its new value, or with `None` if it is removed.
-type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
+pub type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// Entries in the order of their keys. A clone shares the leaves until they change.
-#[derive(Clone)]
+/// Entries in the order of their arrival. Their numbers count from 0.
 pub struct Batch {
-    leaves: Directory<Arc<Leaf>>,
-}
-
-#[derive(Clone, Default)]
-struct Leaf {
-    /// All keys that belong here begin with this many equal bytes.
-    prefix_length: usize,
-    /// In the order of their keys.
-    slots: SmallVec<[Slot; ENTRIES_MAX]>,
-    /// The entries in the order of their arrival.
     bytes: Vec<u8>,
-    /// How many of these bytes belong to no slot.
-    unused: usize,
+    /// How many of these bytes belong to no entry.
+    garbage: usize,
+    /// Where each entry begins.
+    slots: Vec<u64>,
+    /// With this, a key has one entry, which changes in place. Without it, the last one counts.
+    keys: Option<Keys>,
+    fallen_bytes: usize,
+    runs: Mutex<Runs>,
+    journal: Journal,
 }
 
-#[derive(Clone, Copy)]
-struct Slot {
-    /// The four bytes of the key after the prefix.
-    head: u32,
-    offset: u32,
+#[derive(Clone)]
+struct Keys {
+    /// Callers choose keys, so they must not know which ones collide. No result depends on it.
+    seed: u64,
+    /// The hash and the number of each entry.
+    table: HashTable<(u32, u32)>,
+}
+
+#[derive(Default)]
+struct Journal {
+    /// At the checkpoint.
+    count: usize,
+    fallen_bytes: usize,
+    /// The entries of that time which have changed, each with where its copy begins in `bytes`.
+    saved: Vec<(u32, usize)>,
+    bytes: Vec<u8>,
 }
 
 impl Batch {
+    /// Without `has_look_ups`, [`Self::get`] is as slow as a range, and an insert is faster.
+    #[must_use]
+    pub fn new(has_look_ups: bool) -> Self {
+        let keys = || Keys { seed: RandomState::new().hash_one(0), table: HashTable::new() };
+        let (bytes, garbage, slots, fallen_bytes, runs, journal) = Default::default();
+        Self { bytes, garbage, slots, keys: has_look_ups.then(keys), fallen_bytes, runs, journal }
+    }
+
+    /// Leaves an empty batch that expects the same use.
+    #[must_use]
+    pub fn take(&mut self) -> Self {
+        let mut next = Self::new(self.keys.is_some());
+        next.runs_mut().is_eager = self.runs_mut().is_eager;
+        if let Some(keys) = &mut next.keys {
+            keys.table = HashTable::with_capacity(self.slots.len() / 2);
+        }
+        self.journal = Journal::default();
+        std::mem::replace(self, next)
+    }
+
+    /// Whether it has no entry.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// About its memory. Only the inserts that were not rolled back decide that.
+    #[inline]
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        let entry_bytes = SLOT_BYTES + if self.keys.is_some() { HASH_BYTES } else { 0 };
+        self.bytes.len() - self.garbage + self.slots.len() * entry_bytes
+    }
+
+    /// The size of the entries whose key was below that of a much earlier one. It is next to
+    /// nothing for keys that rise, also if they overtake each other, and half for random ones.
+    #[must_use]
+    pub const fn fallen_bytes(&self) -> usize {
+        self.fallen_bytes
+    }
+
     /// `None` if the key has no entry.
+    #[inline]
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        let leaf = self.leaves.get(self.leaves.find(key));
-        Some(leaf.entry(leaf.slots[leaf.search(key).ok()?]).1)
-    }
-
-    /// Returns the value of the earlier entry.
-    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<Option<Bytes>> {
-        let place = self.leaves.find(key);
-        // `make_mut` waits for all earlier reads and writes. So the memory that the insert needs is
-        // read before it, where the cache misses overlap.
-        let shared = self.leaves.get_mut(place);
-        black_box(shared.bytes.last().copied());
-        let found = shared.search(key);
-        let leaf = Arc::make_mut(shared);
-        let (index, earlier) = match found {
-            Ok(index) => (index, Some(leaf.remove(index))),
-            Err(index) => (index, None),
+        let Some(Keys { seed, table }) = &self.keys else {
+            return self.range(key..&[key, &[0]].concat(), false).next().map(|it| it.1);
         };
-        leaf.insert(index, (key, value));
-        if leaf.slots.len() == ENTRIES_MAX {
-            // Rising keys would never fill the lower half.
-            let is_rising = index == ENTRIES_MAX - 1 && place == self.leaves.last();
-            self.split(place, if is_rising { ENTRIES_MAX - 1 } else { ENTRIES_MAX / 2 });
-        }
-        earlier
+        let hash = hash_of(key, *seed);
+        let is_it = |it: &(u32, u32)| it.0 == hash && self.entry(it.1).0 == key;
+        Some(self.entry(table.find(widen(hash), is_it)?.1).1)
     }
 
-    /// Loads the memory that inserts of these keys need. Each insert would wait for two cache
-    /// misses, one after the other. Here the misses of all keys overlap.
-    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        const SLOTS_IN_LINE: usize = 64 / size_of::<Slot>();
-        let leaves: SmallVec<[&Leaf; 64]> =
-            keys.map(|key| &**self.leaves.get(self.leaves.find(key))).collect();
-        leaves.iter().for_each(|leaf| _ = black_box((leaf.bytes.len(), leaf.slots.len())));
-        for leaf in leaves {
-            black_box(leaf.bytes.last().copied());
-            leaf.slots.iter().step_by(SLOTS_IN_LINE).for_each(|it| _ = black_box(it.head));
-        }
-    }
-
-    /// Forgets the entry of a key, and returns its value.
-    pub fn remove(&mut self, key: &[u8]) -> Option<Option<Bytes>> {
-        let place = self.leaves.find(key);
-        let leaf = Arc::make_mut(self.leaves.get_mut(place));
-        let earlier = leaf.remove(leaf.search(key).ok()?);
-        if leaf.slots.len() < ENTRIES_MIN && !self.leaves.start(place).is_empty() {
-            let sparse = self.leaves.remove(place);
-            let before = self.leaves.get_mut(self.leaves.find(key));
-            let prefix_length = before.prefix_length.min(sparse.prefix_length);
-            *before = Arc::new(before.part(&before.slots, prefix_length, false));
-            self.extend(sparse.entries(&sparse.slots));
-        }
-        Some(earlier)
-    }
-
-    /// All entries.
-    pub fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        let leaves = self.leaves.between(self.leaves.find(&[]), self.leaves.last());
-        leaves.flat_map(|leaf| leaf.entries(&leaf.slots))
-    }
-
-    /// The entries of a range, which must not end before it begins.
-    pub fn range(&self, range: Range<Bytes>) -> impl DoubleEndedIterator<Item = Entry<'_>> {
-        let [first, last] = [&range.start, &range.end].map(|it| self.leaves.find(it));
-        self.leaves.between(first, last).flat_map(move |leaf| {
-            let index = |key: &[u8]| leaf.slots.partition_point(|it| leaf.entry(*it).0 < key);
-            leaf.entries(&leaf.slots[index(&range.start)..index(&range.end)])
-        })
-    }
-
-    /// Leaves `count` entries in the leaf.
-    fn split(&mut self, place: Place, count: usize) {
-        let full = Arc::clone(self.leaves.get(place));
-        let (lower, upper) = full.slots.split_at(count);
-        let [below, above] = [lower[count - 1], upper[0]].map(|it| full.entry(it).0);
-        let middle = &above[..=common_length(below, above)];
-        let part = |slots, prefix| Arc::new(full.part(slots, prefix, count == ENTRIES_MAX / 2));
-        let upper = part(upper, self.leaves.end(place).map_or(0, |it| common_length(middle, it)));
-        *self.leaves.get_mut(place) = part(lower, common_length(self.leaves.start(place), middle));
-        self.leaves.insert_after(place, middle, upper);
-    }
-}
-
-impl Default for Batch {
-    fn default() -> Self {
-        Self { leaves: Directory::new(Arc::default()) }
-    }
-}
-
-impl<'a> Extend<Entry<'a>> for Batch {
-    fn extend<I: IntoIterator<Item = Entry<'a>>>(&mut self, entries: I) {
-        entries.into_iter().for_each(|(key, value)| drop(self.insert(key, value)));
-    }
-}
-
-impl Leaf {
+    /// Returns whether that has added an entry.
     #[inline]
-    fn entry(&self, slot: Slot) -> Entry<'_> {
-        let (header, rest) = self.bytes[slot.offset as usize..].split_at(HEADER_LENGTH);
-        let (key, rest) = rest.split_at(u16::from_le_bytes([header[0], header[1]]).into());
-        let length = i32::from_le_bytes([header[2], header[3], header[4], header[5]]);
-        (key, usize::try_from(length).ok().map(|length| &rest[..length]))
-    }
-
-    fn entries<'a>(&'a self, slots: &'a [Slot]) -> impl DoubleEndedIterator<Item = Entry<'a>> {
-        slots.iter().map(|it| self.entry(*it))
-    }
-
-    #[inline]
-    fn head(&self, key: &[u8]) -> u32 {
-        (first_word(&key[self.prefix_length..]) >> 32) as u32
-    }
-
-    /// Like `binary_search`, whose cache misses would come one after another.
-    fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        let head = self.head(key);
-        // Sums of this width are computed for several slots at once.
-        let (below, above) = self.slots.iter().fold((0, 0), |(below, above), it| {
-            (below + u32::from(it.head < head), above + u32::from(it.head > head))
-        });
-        let (start, end) = (below as usize, self.slots.len() - above as usize);
-        // In an index, a new entry is mostly the last of those that begin alike.
-        if start == end || self.entry(self.slots[end - 1]).0 < key {
-            return Err(end);
-        }
-        let found = self.slots[start..end].binary_search_by(|it| self.entry(*it).0.cmp(key));
-        found.map(|it| start + it).map_err(|it| start + it)
-    }
-
-    fn insert(&mut self, index: usize, (key, value): Entry<'_>) {
-        let offset = u32::try_from(self.bytes.len()).expect("the length of a row is limited");
-        self.slots.insert(index, Slot { head: self.head(key), offset });
-        self.bytes.reserve(stored_length((key, value)));
-        self.bytes.extend_from_slice(&(key.len() as u16).to_le_bytes());
-        self.bytes.extend_from_slice(&value.map_or(-1, |it| it.len() as i32).to_le_bytes());
-        self.bytes.extend_from_slice(key);
-        self.bytes.extend_from_slice(value.unwrap_or_default());
-    }
-
-    fn remove(&mut self, index: usize) -> Option<Bytes> {
-        let slot = self.slots.remove(index);
-        let value = self.entry(slot).1.map(Bytes::from_slice);
-        self.unused += stored_length(self.entry(slot));
-        if self.unused > self.bytes.len() / 3 {
-            *self = self.part(&self.slots, self.prefix_length, false);
-        }
-        value
-    }
-
-    /// A new leaf with some of the entries, and perhaps with memory for as many more.
-    fn part(&self, slots: &[Slot], prefix_length: usize, will_grow: bool) -> Self {
-        let length: usize = self.entries(slots).map(stored_length).sum();
-        let bytes =
-            Vec::with_capacity(length + usize::from(will_grow) * length.min(SPARE_BYTES_MAX));
-        let mut part = Self { prefix_length, bytes, ..Self::default() };
-        for &slot in slots {
-            let entry = self.entry(slot);
-            part.slots.push(Slot { head: part.head(entry.0), offset: part.bytes.len() as u32 });
-            part.bytes
-                .extend_from_slice(&self.bytes[slot.offset as usize..][..stored_length(entry)]);
-        }
-        part
-    }
-}
-
-fn stored_length((key, value): Entry<'_>) -> usize {
-    HEADER_LENGTH + key.len() + value.map_or(0, <[u8]>::len)
-}
-
-/// The first eight bytes, filled up with zeros. Lower bytes never give a higher word.
-#[inline]
-fn first_word(bytes: &[u8]) -> u64 {
-    let short = || bytes.iter().rev().fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56);
-    bytes.first_chunk().map_or_else(short, |it| u64::from_be_bytes(*it))
-}
-
-fn common_length(one: &[u8], other: &[u8]) -> usize {
-    one.iter().zip(other).take_while(|(one, other)| one == other).count()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use crate::random::Rng;
-
-    type Model = BTreeMap<Bytes, Option<Bytes>>;
-
-    /// Few letters make keys that begin with each other, or differ only in zeros at the end.
-    fn bytes(rng: &mut Rng) -> Bytes {
-        let prefix = std::iter::repeat_n(1, 20 * rng.below(3) as usize);
-        prefix.chain((0..rng.below(9)).map(|_| [0, 1, 255][rng.below(3) as usize])).collect()
-    }
-
-    fn borrowed<'a>((key, value): (&'a Bytes, &'a Option<Bytes>)) -> Entry<'a> {
-        (key, value.as_deref())
-    }
-
-    #[test]
-    fn it_equals_a_map_while_it_grows_and_shrinks_and_a_clone_stays_as_it_was() {
-        let (mut rng, mut batch, mut model) =
-            (Rng::new(1, "batch"), Batch::default(), Model::new());
-        for round in 0..40 {
-            let (clone, cloned) = (batch.clone(), model.clone());
-            for _ in 0..3_000 {
-                let (key, value) = (bytes(&mut rng), rng.chance(0.9).then(|| bytes(&mut rng)));
-                assert_eq!(batch.get(&key), model.get(&key).map(Option::as_deref));
-                if rng.chance(if round % 5 == 4 { 0.05 } else { 0.9 }) {
-                    assert_eq!(batch.insert(&key, value.as_deref()), model.insert(key, value));
-                } else {
-                    let key = model.range(key.clone()..).next().map_or(key, |it| it.0.clone());
-                    assert_eq!(batch.remove(&key), model.remove(&key));
+    pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {
+        let Self { bytes, slots, keys, .. } = self;
+        let number = slots.len() as u32;
+        if let Some(Keys { seed, table }) = keys {
+            let hash = hash_of(key, *seed);
+            let is_it = |it: &(u32, u32)| it.0 == hash && read(bytes, slots, it.1).0 == key;
+            match table.entry(widen(hash), is_it, |it| widen(it.0)) {
+                Place::Vacant(place) => drop(place.insert((hash, number))),
+                Place::Occupied(place) => {
+                    let number = place.get().1;
+                    self.change(number, (key, value));
+                    return false;
                 }
             }
-            for _ in 0..50 {
-                let (one, other) = (bytes(&mut rng), bytes(&mut rng));
-                let range = one.clone().min(other.clone())..one.max(other);
-                assert!(
-                    batch.range(range.clone()).rev().eq(model.range(range).rev().map(borrowed))
-                );
-            }
-            assert!(clone.iter().eq(cloned.iter().map(borrowed)));
+        }
+        if number > 0 && key < self.entry(number / 2).0 {
+            self.fallen_bytes += SLOT_BYTES + stored_length((key, value));
+        }
+        self.slots.push(append(&mut self.bytes, (key, value)));
+        if self.runs_mut().is_due(number + 1) {
+            self.sort_tail();
+        }
+        true
+    }
+
+    /// The entries in the order of their arrival.
+    pub fn arrivals(&self) -> impl ExactSizeIterator<Item = Entry<'_>> {
+        (0..self.slots.len() as u32).map(|it| self.entry(it))
+    }
+
+    /// Makes the present entries those to which [`Self::roll_back`] returns.
+    #[inline]
+    pub fn checkpoint(&mut self) {
+        let Journal { count, fallen_bytes, saved, bytes } = &mut self.journal;
+        (*count, *fallen_bytes) = (self.slots.len(), self.fallen_bytes);
+        if !saved.is_empty() {
+            saved.drain(..).for_each(|(number, _)| self.slots[number as usize] &= !SAVED);
+            bytes.clear();
+            saved.shrink_to(SPARE_BYTES);
+            bytes.shrink_to(SPARE_BYTES);
         }
     }
 
-    #[test]
-    fn its_memory_follows_its_entries_and_not_their_history() {
-        let mut batch = Batch::default();
-        for number in 0..100_000_u64 {
-            batch.insert(&[0], Some(&[7; 100]));
-            batch.insert(&(number + 500).to_be_bytes(), Some(&[7; 100]));
-            if number % 100 != 0 {
-                batch.remove(&number.to_be_bytes());
+    /// Passes the key of each entry that it changes to `on_key`.
+    pub fn roll_back(&mut self, mut on_key: impl FnMut(&[u8])) {
+        let Journal { count, fallen_bytes, saved, bytes } = std::mem::take(&mut self.journal);
+        for number in (count as u32..self.slots.len() as u32).rev() {
+            let entry = read(&self.bytes, &self.slots, number);
+            on_key(entry.0);
+            if let Some(Keys { seed, table }) = &mut self.keys
+                && let Ok(it) =
+                    table.find_entry(widen(hash_of(entry.0, *seed)), |it| it.1 == number)
+            {
+                it.remove();
             }
+            self.release(number);
         }
-        let leaves = batch.leaves.between(batch.leaves.find(&[]), batch.leaves.last());
-        let taken = leaves.map(|it| size_of::<Leaf>() + it.bytes.capacity());
-        assert!(taken.sum::<usize>() < 3 * batch.iter().map(stored_length).sum::<usize>());
+        self.slots.truncate(count);
+        self.runs_mut().truncate(count as u32);
+        for (number, start) in saved {
+            let entry = decode(&bytes[start..]);
+            on_key(entry.0);
+            self.slots[number as usize] &= !SAVED;
+            self.change(number, entry);
+        }
+        self.fallen_bytes = fallen_bytes;
+        self.collect_garbage();
     }
+
+    #[inline]
+    fn entry(&self, number: u32) -> Entry<'_> {
+        read(&self.bytes, &self.slots, number)
+    }
+
+    #[inline]
+    fn runs_mut(&mut self) -> &mut Runs {
+        self.runs.get_mut().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change(&mut self, number: u32, new: Entry<'_>) {
+        let (slot, length) = (self.slots[number as usize], stored_length(self.entry(number)));
+        let (start, mut flag) = ((slot & !SAVED) as usize, slot & SAVED);
+        if flag == 0 && (number as usize) < self.journal.count {
+            self.journal.saved.push((number, self.journal.bytes.len()));
+            self.journal.bytes.extend_from_slice(&self.bytes[start..][..length]);
+            flag = SAVED;
+        }
+        if let Some(freed) = length.checked_sub(stored_length(new)) {
+            let (place, value) = (&mut self.bytes[start..], new.1.unwrap_or_default());
+            place[..HEADER_LENGTH].copy_from_slice(&header(new));
+            place[HEADER_LENGTH + new.0.len()..][..value.len()].copy_from_slice(value);
+            self.garbage += freed;
+            self.slots[number as usize] = start as u64 | flag;
+        } else {
+            self.release(number);
+            self.slots[number as usize] = append(&mut self.bytes, new) | flag;
+        }
+        self.collect_garbage();
+    }
+
+    /// Gives up the bytes of an entry.
+    fn release(&mut self, number: u32) {
+        let start = (self.slots[number as usize] & !SAVED) as usize;
+        match stored_length(self.entry(number)) {
+            length if start + length == self.bytes.len() => self.bytes.truncate(start),
+            length => self.garbage += length,
+        }
+    }
+
+    #[inline]
+    fn collect_garbage(&mut self) {
+        if self.garbage > SPARE_BYTES + self.bytes.len() / 3 {
+            let mut bytes = Vec::with_capacity(self.bytes.len() - self.garbage);
+            for slot in &mut self.slots {
+                let entry = decode(&self.bytes[(*slot & !SAVED) as usize..]);
+                *slot = append(&mut bytes, entry) | *slot & SAVED;
+            }
+            (self.bytes, self.garbage) = (bytes, 0);
+        }
+    }
+}
+
+/// A clone has no checkpoint.
+impl Clone for Batch {
+    fn clone(&self) -> Self {
+        Self {
+            bytes: self.bytes.clone(),
+            slots: self.slots.iter().map(|it| it & !SAVED).collect(),
+            keys: self.keys.clone(),
+            runs: Mutex::new(self.runs.lock().unwrap_or_else(PoisonError::into_inner).clone()),
+            journal: Journal::default(),
+            ..*self
+        }
+    }
+}
+
+#[inline]
+fn hash_of(key: &[u8], seed: u64) -> u32 {
+    xxh3_64_with_seed(key, seed) as u32
+}
+
+/// The table uses the lowest and the highest bits.
+#[inline]
+fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
+
+#[inline]
+fn read<'a>(bytes: &'a [u8], slots: &[u64], number: u32) -> Entry<'a> {
+    decode(&bytes[(slots[number as usize] & !SAVED) as usize..])
+}
+
+#[inline]
+fn decode(bytes: &[u8]) -> Entry<'_> {
+    let (header, rest) = bytes.split_at(HEADER_LENGTH);
+    let (key, rest) = rest.split_at(u16::from_le_bytes([header[0], header[1]]).into());
+    let length = i32::from_le_bytes([header[2], header[3], header[4], header[5]]);
+    (key, usize::try_from(length).ok().map(|length| &rest[..length]))
+}
+
+#[inline]
+fn header((key, value): Entry<'_>) -> [u8; HEADER_LENGTH] {
+    let [a, b] = (key.len() as u16).to_le_bytes();
+    let [c, d, e, f] = value.map_or(-1, |it| it.len() as i32).to_le_bytes();
+    [a, b, c, d, e, f]
+}
+
+/// Returns where the entry begins.
+#[inline]
+fn append(bytes: &mut Vec<u8>, entry: Entry<'_>) -> u64 {
+    let (start, length) = (bytes.len(), stored_length(entry));
+    // Limits such as `ulimit -d` also count memory that is only reserved.
+    if bytes.capacity() - start < length {
+        bytes.reserve_exact(length + start.min(SPARE_BYTES).max(start / 4));
+    }
+    bytes.extend_from_slice(&header(entry));
+    bytes.extend_from_slice(entry.0);
+    bytes.extend_from_slice(entry.1.unwrap_or_default());
+    start as u64
+}
+
+#[inline]
+fn stored_length((key, value): Entry<'_>) -> usize {
+    HEADER_LENGTH + key.len() + value.map_or(0, <[u8]>::len)
 }

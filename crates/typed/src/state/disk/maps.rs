@@ -1,7 +1,9 @@
 //! [`Maps`]: the content of a table on disk without its types, and how it returns to a checkpoint.
 
+use std::borrow::Borrow;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use cluster_service::StateHasher;
 use cluster_service::disk::{Bytes, DiskMap};
 
 use super::key::after;
@@ -14,12 +16,24 @@ type Home = Mutex<Vec<DiskMap>>;
 pub(super) struct Maps {
     /// The rows, and then each index.
     pub(super) all: Vec<DiskMap>,
+    /// Of all maps. Each command asks each table for these, so they are kept here.
+    pub(super) hash: u64,
+    pub(super) bytes: u64,
     home: Weak<Home>,
 }
 
 impl Maps {
-    pub(super) const fn new(all: Vec<DiskMap>) -> Self {
-        Self { all, home: Weak::new() }
+    pub(super) fn new(all: Vec<DiskMap>) -> Self {
+        let mut this = Self { all, hash: 0, bytes: 0, home: Weak::new() };
+        this.on_change();
+        this
+    }
+
+    #[inline]
+    pub(super) fn on_change(&mut self) {
+        (self.hash, self.bytes) = self.all.iter().fold((0, 0), |(hash, bytes), map| {
+            (StateHasher::new().hash(hash).hash(map.hash()).finish(), bytes + map.size().1)
+        });
     }
 
     #[inline]
@@ -40,9 +54,11 @@ impl Maps {
     pub(super) fn roll_back(&mut self, saved: &Saved) -> bool {
         if let Some(home) = home(saved).filter(|_| !self.belongs_to(saved)) {
             let all = std::mem::take(&mut *home.lock().unwrap_or_else(PoisonError::into_inner));
-            *self = Self { all, home: Arc::downgrade(home) };
+            *self = Self { all, hash: 0, bytes: 0, home: Arc::downgrade(home) };
         }
-        !self.all.is_empty() && self.all.iter_mut().all(DiskMap::roll_back)
+        let is_undone = !self.all.is_empty() && self.all.iter_mut().all(DiskMap::roll_back);
+        self.on_change();
+        is_undone
     }
 }
 
@@ -61,13 +77,13 @@ fn home(saved: &Saved) -> Option<&Arc<Home>> {
 
 /// The rows after a key, in the records of a `Table`. From the start there is at least one record.
 pub(crate) fn row_records(
-    rows: DiskMap,
+    rows: impl Borrow<DiskMap> + Send,
     mut last: Option<Bytes>,
 ) -> impl Iterator<Item = Vec<u8>> + Send {
     let mut is_first = last.is_none();
     std::iter::from_fn(move || {
         let all = DiskMap::everything();
-        let mut rest = rows.range(last.clone().map_or(all.start, after)..all.end);
+        let mut rest = rows.borrow().range(last.clone().map_or(all.start, after)..all.end);
         let (mut record, mut count) = (vec![ARRAY, 0, 0], 0_u16);
         while record.len() < 4 * RECORD_LENGTH
             && let Some((key, row)) = rest.next()
@@ -79,4 +95,11 @@ pub(crate) fn row_records(
         record[1..3].copy_from_slice(&count.to_be_bytes());
         (std::mem::take(&mut is_first) || count > 0).then_some(record)
     })
+}
+
+/// One such record with the rows of some keys.
+pub(crate) fn record_of_rows(rows: &DiskMap, keys: &[Bytes]) -> Vec<u8> {
+    let rows: Vec<_> = keys.iter().filter_map(|it| rows.get(it)).collect();
+    let pairs = rows.iter().flat_map(|row| [PAIR].into_iter().chain(row.iter().copied()));
+    [ARRAY, 0, rows.len() as u8].into_iter().chain(pairs).collect()
 }

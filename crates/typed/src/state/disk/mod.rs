@@ -3,6 +3,7 @@
 //! The value in its map is the key and the value in MessagePack, as in a record of a `Table`. So no
 //! key is decoded from its sorted form, and rows can be converted without their old types.
 
+pub(crate) mod build;
 mod indexes;
 mod key;
 mod lookup;
@@ -27,7 +28,7 @@ pub use key::{DiskKey, KeyWriter};
 use key::{KEY_LENGTH_MAX, encode, encode_range};
 pub use lookup::DiskLookup;
 use maps::Maps;
-pub(crate) use maps::row_records;
+pub(crate) use maps::{record_of_rows, row_records};
 pub use stored::{AnyDiskTable, Scrutiny};
 
 /// The encoding of a row is at most this long.
@@ -221,26 +222,14 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> DiskTable<K, V, I> {
         old.zip(row)
     }
 
-    /// Encodes and checks the new row. No snapshot reads it back, so that is done here.
+    /// Encodes and checks the new row, and notes its entries.
     fn prepare(&mut self, bytes: &Bytes, key: &K, value: &V) -> Result<(), Rejection<K>> {
-        append(&mut self.row, key);
-        append(&mut self.row, value);
-        within("the row", self.row.len(), ROW_LENGTH_MAX)?;
-        within("the key", bytes.len(), KEY_LENGTH_MAX)?;
-        let place = Codec::Binary.place();
-        if !(K::is_plain_in_event(key, place) && V::is_plain_in_event(value, place)) {
-            let mut cursor = Cursor::new(&self.row);
-            cursor
-                .read_back(key)
-                .and_then(|_| cursor.read_back(value))
-                .map_err(Rejection::Unfit)?;
-        }
+        encode_row(&mut self.row, bytes, key, value)?;
         let [old, new] = &mut self.entries;
         set_entries(new, I::ALL, (bytes, Some(value)));
         for (number, key, _) in new.iter().filter(|it| old.binary_search(it).is_err()) {
             let DiskIndex { name, is_unique, .. } = I::ALL[number - 1];
-            let length = key.len() - if is_unique { 0 } else { bytes.len() };
-            within("a key of an index", length, KEY_LENGTH_MAX)?;
+            check_entry(key, is_unique, bytes)?;
             let other = is_unique.then(|| self.maps.all[0].get(&self.maps.all[*number].get(key)?));
             if let Some(Some(row)) = other {
                 return Err(Rejection::Conflict(Conflict::new(name(), decode::<K, V>(&row).0)));
@@ -258,7 +247,34 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> DiskTable<K, V, I> {
         for (number, key, value) in new.iter().filter(|it| old.binary_search(it).is_err()) {
             maps[*number].replace(key, None, Some(value));
         }
+        self.maps.on_change();
     }
+}
+
+/// No snapshot reads a row back, so that is done here.
+#[inline]
+fn encode_row<K: Data, V: Data>(
+    row: &mut Vec<u8>,
+    bytes: &Bytes,
+    key: &K,
+    value: &V,
+) -> Result<(), Rejection<K>> {
+    append(row, key);
+    append(row, value);
+    within("the row", row.len(), ROW_LENGTH_MAX)?;
+    within("the key", bytes.len(), KEY_LENGTH_MAX)?;
+    let place = Codec::Binary.place();
+    if !(K::is_plain_in_event(key, place) && V::is_plain_in_event(value, place)) {
+        let mut cursor = Cursor::new(row);
+        cursor.read_back(key).and_then(|_| cursor.read_back(value)).map_err(Rejection::Unfit)?;
+    }
+    Ok(())
+}
+
+#[inline]
+fn check_entry<K>(key: &Bytes, is_unique: bool, row_key: &Bytes) -> Result<(), Rejection<K>> {
+    let length = key.len() - if is_unique { 0 } else { row_key.len() };
+    within("a key of an index", length, KEY_LENGTH_MAX)
 }
 
 fn within<K>(what: &str, length: usize, max: usize) -> Result<(), Rejection<K>> {

@@ -3,19 +3,21 @@
 
 use std::any::Any;
 
-use cluster_service::StateHasher;
-use cluster_service::disk::DiskMap;
+use cluster_service::disk::{Bytes, DiskMap, Visit};
 use cluster_service::managed::TableSize;
 
-use super::indexes::set_entries;
+use super::build::{Row, Shape};
+use super::indexes::{Entry, set_entries};
 use super::key::encode;
-use super::{DiskIndexes, DiskKey, DiskTable, Maps, row_records, try_decode};
+use super::{
+    DiskIndexes, DiskKey, DiskTable, Maps, check_entry, encode_row, row_records, try_decode,
+};
 use crate::data::Data;
 use crate::data::loss::Unfit;
 use crate::data::record::Cursor;
 use crate::state::json_rows::{JsonRows, parse_key};
-use crate::state::table::{describe_rows, in_row, last_key, read_rows, rows_of};
-use crate::state::{Part, Records, Saved, Stored, swap};
+use crate::state::table::{ARRAY, PAIR, describe_rows, in_row, last_key, read_rows, rows_of};
+use crate::state::{Part, Records, Saved, Stored, TABLE_CHECKPOINT_BYTES, swap};
 
 /// A sample has this many rows from each end of a table.
 const SAMPLE_ROWS: usize = 32;
@@ -23,9 +25,9 @@ const SAMPLE_ROWS: usize = 32;
 /// How many rows are read before a table takes over stored maps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrutiny {
-    /// The same rules have written them, unless a release was careless.
+    /// The same types have written them.
     Sample,
-    /// Other rules have written them.
+    /// Other rules have written them, or another build.
     AllRows,
 }
 
@@ -33,8 +35,14 @@ pub enum Scrutiny {
 pub trait AnyDiskTable {
     /// The rows, and then each index.
     fn maps(&self) -> &[DiskMap];
-    /// See `maps`.
-    fn maps_mut(&mut self) -> &mut [DiskMap];
+    /// The caller must not change their rows.
+    fn for_each_map(&mut self, visit: &mut Visit<'_>);
+    /// The first of them, under the same condition.
+    fn rows_mut(&mut self) -> &mut DiskMap;
+    /// Its types, for a build.
+    fn shape(&self) -> Shape;
+    /// Takes the result of that build.
+    fn set_maps(&mut self, maps: Vec<DiskMap>);
     /// Takes over the maps, unless it would lose values of their rows, or give them other keys.
     fn adopt(&mut self, maps: &[DiskMap], scrutiny: Scrutiny) -> Result<(), String>;
 }
@@ -44,9 +52,21 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> AnyDiskTable for DiskTable<K
         &self.maps.all
     }
 
-    #[inline]
-    fn maps_mut(&mut self) -> &mut [DiskMap] {
-        &mut self.maps.all
+    fn for_each_map(&mut self, visit: &mut Visit<'_>) {
+        self.maps.all.iter_mut().for_each(visit);
+    }
+
+    fn rows_mut(&mut self) -> &mut DiskMap {
+        &mut self.maps.all[0]
+    }
+
+    fn shape(&self) -> Shape {
+        let uniques = self.maps.all.iter().map(DiskMap::has_filters).collect();
+        Shape { uniques, derive: derive::<K, V, I> }
+    }
+
+    fn set_maps(&mut self, maps: Vec<DiskMap>) {
+        self.maps = Maps::new(maps);
     }
 
     fn adopt(&mut self, maps: &[DiskMap], scrutiny: Scrutiny) -> Result<(), String> {
@@ -54,11 +74,10 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> AnyDiskTable for DiskTable<K
         if maps.len() != self.maps.all.len() {
             return Err(other_indexes.into());
         }
-        let (mut rows, mut hashes) = (maps[0].range(DiskMap::everything()), vec![0; maps.len()]);
+        let (rows, mut hashes) = (|| maps[0].range(DiskMap::everything()), vec![0; maps.len()]);
         let is_sample = scrutiny == Scrutiny::Sample;
-        let last: Vec<_> = rows.by_ref().rev().take(SAMPLE_ROWS).collect();
-        for (bytes, row) in rows.take(if is_sample { SAMPLE_ROWS } else { usize::MAX }).chain(last)
-        {
+        let [first, last] = if is_sample { [SAMPLE_ROWS; 2] } else { [usize::MAX, 0] };
+        for (bytes, row) in rows().take(first).chain(rows().rev().take(last)) {
             let (key, value) = try_decode::<K, V>(&row)?;
             if encode(&key) != bytes {
                 return Err(in_row(&key, "it is stored at another place in the order"));
@@ -79,15 +98,42 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> AnyDiskTable for DiskTable<K
     }
 }
 
+/// See [`Derive`](super::build::Derive).
+fn derive<K: Data + DiskKey, V: Data, I: DiskIndexes<V>>(
+    (stored_key, row): Row<'_>,
+    dropped: &[&str],
+    rewrites: bool,
+    entries: &mut Vec<Entry>,
+) -> Result<bool, Unfit> {
+    let mut read = try_decode::<K, V>(row).ok();
+    let is_whole = read.is_some();
+    if !is_whole {
+        read_rows(&[&[ARRAY, 0, 1, PAIR], row].concat(), dropped, &mut |key, value| {
+            read = Some((key, value));
+            Ok(())
+        })?;
+    }
+    let (key, value) = read.ok_or_else(|| Unfit::new("a stored row is empty"))?;
+    let (bytes, unfit) = (encode(&key), |it: super::Rejection<K>| Unfit::new(it.explain(&key)));
+    set_entries(entries, I::ALL, (&bytes, Some(&value)));
+    for (number, entry, _) in &*entries {
+        check_entry(entry, I::ALL[number - 1].is_unique, &bytes).map_err(unfit)?;
+    }
+    if rewrites {
+        let mut row = Vec::new();
+        encode_row(&mut row, &bytes, &key, &value).map_err(unfit)?;
+        entries.insert(0, (0, bytes.clone(), Bytes::from_vec(row)));
+    }
+    Ok(is_whole && *bytes == *stored_key)
+}
+
 impl<S, K: Data + DiskKey, V: Data, I: DiskIndexes<V>> Part<S> for DiskTable<K, V, I> {}
 
 impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> Stored for DiskTable<K, V, I> {
     /// It covers the stored bytes, and so the names of fields too.
+    #[inline]
     fn state_hash(&self) -> u64 {
-        self.maps
-            .all
-            .iter()
-            .fold(0, |sum, map| StateHasher::new().hash(sum).hash(map.hash()).finish())
+        self.maps.hash
     }
 
     fn variants_hash(&self) -> u64 {
@@ -102,14 +148,16 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> Stored for DiskTable<K, V, I
         self.is_empty()
     }
 
+    #[inline]
     fn table_size(&self) -> Option<TableSize> {
-        Some(TableSize::new(self.len(), self.maps.all.iter().map(|it| it.size().1 as usize).sum()))
+        let rows = self.maps.all.first().map_or(0, |it| it.size().0);
+        Some(TableSize::new(rows as usize, self.maps.bytes as usize))
     }
 
     fn records_after(&self, last: &[u8]) -> Records<'_> {
         match last_key(last).and_then(|it| Cursor::new(it).read::<K>(&[]).ok()) {
             None if !last.is_empty() => Box::new(std::iter::empty()),
-            key => Box::new(row_records(self.rows().clone(), key.as_ref().map(encode))),
+            key => Box::new(row_records(self.rows(), key.as_ref().map(encode))),
         }
     }
 
@@ -157,7 +205,7 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> Stored for DiskTable<K, V, I
     #[inline]
     fn checkpoint(&mut self, saved: &mut Saved) -> usize {
         self.maps.checkpoint(saved);
-        0
+        TABLE_CHECKPOINT_BYTES
     }
 
     fn release_foreign(&mut self, saved: &Saved) {

@@ -50,6 +50,10 @@ crate::counters! {
     COPIED_FILES = 895, "Service copied table file count" => "service_copied_table_files_total";
     /// Why the files of tables cannot be written: 0 they can, 1 no space, 2 another error.
     TABLE_WRITE_FAILURE = 896, "Table write failure" => "service_table_write_failure";
+    /// Length of those files that a snapshot names, and that are missing or damaged here.
+    LACKING_BYTES = 897, "Service lacking table bytes" => "service_lacking_table_bytes";
+    /// Why the cluster refuses growth: 0 it does not, 1 a disk is full, 2 a memory, 3 both.
+    FULL = 898, "Service full" => "service_full";
     /// The number of the last event that the service has emitted.
     FEED_NEWEST = 880, "Feed newest event" => "service_feed_newest_event";
     /// The number of the first event that this member keeps.

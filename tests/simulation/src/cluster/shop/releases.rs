@@ -423,6 +423,12 @@ impl SimulationRun {
         }
         if matches!(release.change, Change::Layout(layout) if layout != Layout::Renamed) {
             self.request_rules(2);
+            let fills_disks =
+                self.scenario.fault_events.iter().any(|it| it.kind == FaultKind::FullDisk);
+            if now < release.deadline && fills_disks && release.rng.chance(0.3) {
+                let member = draw_index(&mut release.rng, self.members.len());
+                self.inject_disk_fault(FaultKind::FullDisk, member, &mut release.rng);
+            }
         }
     }
 

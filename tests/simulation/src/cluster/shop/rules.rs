@@ -293,7 +293,7 @@ impl<A: Address> Index for ByDeadline<A> {
 #[derive(State)]
 pub(super) struct Shop<A: Address> {
     orders: IndexedTable<u8, Order<A>, ByDeadline<A>>,
-    journal: Journal,
+    journal: Journal<A>,
     holds: Timers<u8>,
     reminders: Timers<u64>,
     /// Grows and shrinks, so that a checkpoint serves one handler or several.
@@ -407,7 +407,7 @@ impl<A: Address> Service for Shop<A> {
     /// No key expires, even if clocks are set forward by hours.
     fn configure(options: &mut Options) {
         options.key_time = Duration::from_secs(365 * 24 * 3_600);
-        options.disk_buffer_bytes = journal::BUFFER_BYTES;
+        options.disk_buffer_bytes = PROGRAM.with_borrow(|it| journal::buffer_bytes(it.build));
     }
 }
 

@@ -42,6 +42,8 @@ pub(in crate::cluster) struct Sales {
     urgent: Vec<(Command, bool)>,
     /// Whether an operator needs answers, so that the customer goes on after the other clients.
     pub(in crate::cluster) is_watched: bool,
+    /// Whether the disk of a member has been short, so that growth may be refused.
+    pub(in crate::cluster) had_short_disk: bool,
     pub(super) unanswered: usize,
     pub(super) highest_seen: u64,
     /// The highest step that a member has executed.
@@ -64,6 +66,7 @@ impl Sales {
             keyed: Vec::new(),
             urgent: Vec::new(),
             is_watched: false,
+            had_short_disk: false,
             unanswered: 0,
             highest_seen: 0,
             highest_executed: 0,
@@ -170,6 +173,16 @@ impl Sales {
         self.check_void(id)
     }
 
+    /// Only a command with a key is ever sent again.
+    fn see_no_room(&mut self, id: u64) -> Result<(), String> {
+        match self.urgent.iter_mut().find(|it| it.0.id == id) {
+            Some((_, is_sent)) => *is_sent = false,
+            None if self.keyed.iter().all(|it| it.0 != id) => return self.see_void(id),
+            None => {}
+        }
+        Ok(())
+    }
+
     fn check_void(&self, id: u64) -> Result<(), String> {
         match self.void.contains(&id) && self.receipts.contains_key(&id) {
             true => Err(format!("I-50: command {id} was answered as void, but has a receipt")),
@@ -260,10 +273,14 @@ impl Oracle {
         self.totals.shop_answers += 1;
         let is_failed = Refusal::of_answer(answer) == Some(Refusal::Failed);
         self.totals.failed_commands += u64::from(is_failed);
+        let lacks_room = Refusal::of_answer(answer) == Some(Refusal::QuotaExceeded);
         let result = match (id, decode::<Outcome>(answer)) {
             (Some(id), Ok(Ok(Answer::Undone) | Err(Refused))) => self.sales().see_void(id),
             (Some(id), _) if is_failed && self.sales().poisoned.contains(&id) => {
                 self.sales().see_void(id)
+            }
+            (Some(id), _) if lacks_room && self.sales().had_short_disk => {
+                self.sales().see_no_room(id)
             }
             (Some(id), Ok(Ok(Answer::Executed(receipt)))) if receipt.command == Some(id) => {
                 self.add_to_hash(receipt.after.digest);

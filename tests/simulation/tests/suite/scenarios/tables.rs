@@ -3,7 +3,7 @@
 use coracle_simulation::cluster::Failure;
 use coracle_simulation::cluster::fixture::Fixture;
 use runtime::Nanos;
-use wire::counters::table::service::{COPIED_FILES, LACKING_FILES};
+use wire::counters::table::service::{COPIED_FILES, FULL, LACKING_FILES};
 
 use super::TestResult;
 
@@ -45,6 +45,23 @@ fn members_write_the_files_of_a_followers_snapshot_themselves_and_delete_old_one
         assert_eq!(stored.len(), named.len());
     }
     Ok(())
+}
+
+#[test]
+fn a_cluster_refuses_growth_while_one_disk_is_short_and_no_member_ends() -> TestResult {
+    let mut fixture = cluster(5, 3, PURGES)?;
+    let (leader, terms) = (fixture.leader()?, fixture.terms());
+    let (host, short) = (fixture.host(leader), fixture.host((leader + 1) % 3));
+    let is_full =
+        |it: &mut Fixture| it.counter_on(host, FULL.type_id).is_some_and(|it| it.get() == 1);
+    for (free, expected) in [(2 << 20, true), (1 << 40, false)] {
+        let faults = fixture.world().disk_faults(short);
+        faults.set_space(faults.used() + free);
+        fixture.run(3_000)?;
+        assert_eq!(is_full(&mut fixture), expected);
+    }
+    assert!((0..3).all(|it| fixture.start_count(it) == 1) && fixture.terms() == terms);
+    fixture.finish().map(drop)
 }
 
 /// The archive reports a copy as complete before the last sync, with which its recording stops.

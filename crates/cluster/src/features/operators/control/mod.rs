@@ -276,6 +276,7 @@ impl Execution {
             (Ok(_), Request::Activate) => done(format!("format {FORMAT} is in force"), 0),
             (Ok(_), Request::Confirm) => done("the state is confirmed, and the cluster answers", 0),
             (Ok(_), Request::Switch(_)) => rules_overview(counters),
+            (Ok(_), Request::CancelSwitch) => done("no switch is under way", 0),
             (Ok(_), _) => limits_overview(counters),
         }
     }
@@ -285,7 +286,11 @@ impl Execution {
 fn answer_at_once(request: Request, counters: &dyn Counters) -> Option<Verdict> {
     let unsupported = |text| Some(Err(Failure::Unsupported(text)));
     match request {
-        Request::Rules | Request::Switch(_) | Request::Limits | Request::SetLimit(_)
+        Request::Rules
+        | Request::Switch(_)
+        | Request::CancelSwitch
+        | Request::Limits
+        | Request::SetLimit(_)
             if !has(counters, rules::RULES) =>
         {
             unsupported(NOT_TYPED)
@@ -319,7 +324,9 @@ fn answer_at_once(request: Request, counters: &dyn Counters) -> Option<Verdict> 
 fn rules_overview(counters: &dyn Counters) -> Option<Verdict> {
     let number = counters.get(rules::RULES.type_id).unwrap_or(0);
     let standbys = counters.get(rules::STANDBY_RULES.type_id).unwrap_or(0);
-    done(rules::overview(number, counters.values(rules::NEWEST.type_id), standbys), number)
+    let [newest, prepared] =
+        [rules::NEWEST, rules::PREPARATION].map(|it| counters.values(it.type_id));
+    done(rules::overview(number, newest, standbys, prepared), number)
 }
 
 fn limits_overview(counters: &dyn Counters) -> Option<Verdict> {

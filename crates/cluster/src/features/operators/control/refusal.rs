@@ -38,6 +38,8 @@ pub enum Refusal {
     NothingToConfirm,
     #[error("the snapshot failed: `coracle errors` prints the causes on each member's host")]
     NoSnapshot,
+    #[error("the switch was cancelled, and the rules in force go on")]
+    Cancelled,
 }
 
 impl From<NotActivated> for Refusal {
@@ -68,6 +70,7 @@ impl Refusal {
             Self::FormatLacking(member) => (11, member),
             Self::NothingToConfirm => (12, 0),
             Self::NoSnapshot => (13, 0),
+            Self::Cancelled => (14, 0),
         }
     }
 
@@ -87,6 +90,7 @@ impl Refusal {
             Self::FormatLacking(member),
             Self::NothingToConfirm,
             Self::NoSnapshot,
+            Self::Cancelled,
         ];
         all.into_iter().find(|it| it.to_parts().0 == code)
     }

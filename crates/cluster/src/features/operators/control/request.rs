@@ -19,6 +19,8 @@ pub enum Request {
     /// Only shows the rules.
     Rules,
     Switch(i32),
+    /// Ends a switch whose tables are still being prepared.
+    CancelSwitch,
     /// Only shows the limits.
     Limits,
     /// The value is from [`Limit::pack`](wire::cluster::rules::Limit::pack).
@@ -33,6 +35,8 @@ pub enum Request {
     ChangeMembers(MemberChange),
 }
 
+/// In the place of the rules to switch to.
+const CANCEL: i32 = -2;
 /// The requests that the control toggle takes.
 const TOGGLES: [(Request, Toggle, Command); 5] = [
     (Request::Suspend, Toggle::Suspend, Command::Suspend),
@@ -66,6 +70,7 @@ impl Request {
             Self::Transfer(to) => (Command::TransferLeadership, to.map_or(-1, |it| it.0)),
             Self::Rules => (Command::Rules, -1),
             Self::Switch(rules) => (Command::Rules, rules),
+            Self::CancelSwitch => (Command::Rules, CANCEL),
             Self::Limits => Command::of_limits(0),
             Self::SetLimit(packed) => Command::of_limits(packed),
             Self::Activate => (Command::Activate, -1),
@@ -103,6 +108,7 @@ impl Request {
                 Self::Transfer((argument >= 0).then_some(MemberId(argument)))
             }
             (Command::Rules, _) if argument > 0 => Self::Switch(argument),
+            (Command::Rules, _) if argument == CANCEL => Self::CancelSwitch,
             (Command::Rules, _) => Self::Rules,
             (Command::Activate, _) => Self::Activate,
             (Command::Confirm, _) => Self::Confirm,
