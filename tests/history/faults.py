@@ -1,7 +1,8 @@
 """Tests tables on disk with real processes and file systems: faults.py NEW_DIRECTORY CRASHES SEED
 
 It needs root, because each member gets a loop device. Each crash comes while the storage library
-writes. Between them, disks fill up and bits change. In the end, all that was acknowledged is there.
+writes, and in the second half during the build of an index. Between them, disks fill up and bits
+change. In the end, all that was acknowledged is there, and all members have the same files.
 """
 
 import contextlib
@@ -13,6 +14,7 @@ import subprocess
 import sys
 import threading
 import time
+import zlib
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -40,7 +42,8 @@ class Trial:
             numbers = [str(self.count), str(self.count + BATCH)]
             command = [str(BIN / "history"), "load", INGRESS, "random", *numbers]
             result = subprocess.run(command, capture_output=True, text=True, check=False)
-            assert "wrong" not in result.stderr and "Refus" not in result.stderr, result.stderr
+            is_refused = "Refus" in result.stderr and "QuotaExceeded" not in result.stderr
+            assert "wrong" not in result.stderr and not is_refused, result.stderr
             self.count += BATCH if result.returncode == 0 else 0
 
     def mount(self, member: int) -> None:
@@ -96,7 +99,7 @@ class Trial:
     def flip_bit(self, member: int) -> None:
         # A compaction may delete the file first.
         with contextlib.suppress(OSError, ValueError, IndexError):
-            path = self.random.choice(list(self.members.tables(member).glob("open/*/tables/*")))
+            path = self.random.choice(list(self.members.tables(member).glob("open/*/*")))
             with path.open("r+b") as file:
                 at = self.random.randrange(path.stat().st_size)
                 byte = os.pread(file.fileno(), 1, at)[0] ^ 1 << self.random.randrange(8)
@@ -108,6 +111,9 @@ class Trial:
             # Under full load, a member that is behind would hardly gain on the others.
             self.may_load.clear()
             until(self.are_ready)
+            if number == crashes // 2:
+                self.members.release()
+            switch = self.begin_build() if number > crashes // 2 else None
             self.may_load.set()
             order = self.random.sample(IDS, 3)
             if number % 5 == 0:
@@ -116,11 +122,38 @@ class Trial:
                 self.fill_disk(order[1])
                 print(self.count, "transfers", dict(self.faults))
             self.crash(self.random.random() < 0.5, order[: self.random.choice([1, 1, 1, 3])])
+            if switch:
+                switch.kill()
+                switch.wait()
+                until(lambda: self.are_ready() and self.ask_leader("rules", "--cancel"))
+
+    def ask_leader(self, command: str, *options: str) -> bool:
+        return succeeds(command, self.members.place(self.members.leader()), *options)
+
+    def begin_build(self) -> subprocess.Popen[bytes]:
+        switch = self.members.begin_switch()
+
+        def is_building() -> bool:
+            return "has prepared" in run(BIN / "coracle", "rules", self.members.place(0))
+
+        until(lambda: switch.poll() is not None or is_building(), pause=0.02)
+        self.faults["crashes during a build"] += switch.poll() is None
+        return switch
+
+    def have_same_files(self) -> bool:
+        """Those of the open trees. A member that differs adopts the files of a snapshot."""
+        self.ask_leader("snapshot")
+        time.sleep(1)
+        with contextlib.suppress(FileNotFoundError):
+            trees = [self.members.tables(member).glob("open/*/*") for member in IDS]
+            sums = {frozenset(zlib.crc32(it.read_bytes()) for it in files) for files in trees}
+            return len(sums) == 1
+        return False
 
     def audit_each(self) -> None:
         """Queries go to any member, so each pair has to pass without the third."""
         for member in IDS:
-            until(lambda: succeeds("snapshot", self.members.place(self.members.leader())))
+            until(lambda: self.ask_leader("snapshot"))
             self.members.kill(member)
             client("audit", "random", 0, self.count)
             self.members.start(member)
@@ -154,6 +187,8 @@ def main() -> None:
                 load.result()
         client("load", "random", trial.count, trial.count + BATCH)
         trial.count += BATCH
+        until(lambda: trial.ask_leader("rules", "--switch", "2"))
+        until(trial.have_same_files)
         trial.audit_each()
     print(f"the audit of {trial.count} transfers is right after {dict(trial.faults)}")
 

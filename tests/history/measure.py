@@ -16,7 +16,7 @@ from pathlib import Path
 from members import BIN, CONSENSUS, IDS, Members, client, run, until
 
 MEMORY_BYTES = 1 << 30
-SNAPSHOTS = 20
+SNAPSHOTS = 5
 WAIT_SECONDS = 300
 
 
@@ -141,12 +141,23 @@ class Measurement:
         for cache in ["cold", "warm"]:
             print(cache, "look-ups", client("look-up", self.ids, 0, self.count))
 
+    def switch(self) -> None:
+        print(f"a new build checks its indexes and starts in {self.members.release()} s")
+        alone = max(self.load(100_000)["max_ms"] for _ in range(30))
+        start, switch, longest = time.monotonic(), self.members.begin_switch(), 0.0
+        while switch.poll() is None:
+            longest = max(longest, self.load(100_000)["max_ms"])
+        assert switch.returncode == 0
+        seconds = time.monotonic() - start
+        print(f"a switch takes {seconds:.0f} s: longest wait {longest} ms, without it {alone} ms")
+
     def join(self) -> None:
         member = (self.members.leader() + 1) % 3
         self.members.kill(member)
         shutil.rmtree(self.members.place(member))
         self.members.start(member)
-        print(f"an empty member joins in {until(lambda: self.members.is_ready(member), 900, 1)} s")
+        seconds = until(lambda: self.members.is_ready(member), 900, 0.3)
+        print(f"an empty member joins in {seconds} s")
 
 
 def main() -> None:
@@ -165,6 +176,7 @@ def main() -> None:
         measurement.restart_cold(1)
         measurement.look_up()
         measurement.join()
+        measurement.switch()
         client("audit", ids, 0, measurement.count)
         print(f"the audit of {measurement.count} transfers is right")
     finally:

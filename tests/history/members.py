@@ -80,6 +80,22 @@ class Members:
         self.await_all()
         return next(it for it in IDS if succeeds("cluster", "is-leader", self.place(it)))
 
+    def release(self) -> float:
+        """Gives each member in turn the second version. Returns the longest start."""
+        os.environ["HISTORY_RULES"] = "2"
+        seconds = []
+        for member in IDS:
+            self.processes[member].terminate()
+            self.processes[member].wait(60)
+            self.start(member)
+            seconds.append(self.await_all())
+        return max(seconds)
+
+    def begin_switch(self) -> subprocess.Popen[bytes]:
+        place = self.place(self.leader())
+        command = [str(BIN / "coracle"), "rules", str(place), "--switch", "2"]
+        return subprocess.Popen(command, stdout=subprocess.DEVNULL)
+
     def print_states(self) -> None:
         """The files of a failed run may be gone before anyone reads them."""
         for member, process in self.processes.items():

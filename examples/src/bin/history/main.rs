@@ -1,7 +1,7 @@
 //! A ledger whose history outgrows the memory, and the clients that measure and audit it.
 //!
 //! ```text
-//! history FILE                                       runs a member
+//! history FILE                                       runs a member; HISTORY_RULES=2 is a release
 //! history load|audit|look-up MEMBERS rising|random FROM TO
 //! ```
 //!
@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use coracle::typed::{Client, Codec};
-use service::{Answer, History, Payment, Query, mix, weigh};
+use service::{Answer, ChargedTransfer, History, Payment, Query, mix, weigh};
 
 const ACCOUNTS: u64 = 100_000;
 /// The audit reads the statements of so many accounts.
@@ -41,6 +41,9 @@ fn main() -> Outcome<ExitCode> {
         Some("load") => Run::load,
         Some("audit") => Run::audit,
         Some("look-up") => Run::look_up,
+        _ if std::env::var_os("HISTORY_RULES").is_some_and(|it| it == "2") => {
+            return Ok(coracle::typed::run::<History<ChargedTransfer>>());
+        }
         _ => return Ok(coracle::typed::run::<History>()),
     };
     let [_, members, ids, from, to] = &arguments[..] else {

@@ -1,7 +1,11 @@
 //! Balances in memory, and every transfer on disk under its id and under both of its accounts.
+//! The second version adds a field and an index.
+
+use std::marker::PhantomData;
 
 use coracle::typed::{
-    Context, Data, DiskTable, HashTable, Index, Options, QueryContext, Service, State,
+    Context, Data, DiskIndexes, DiskTable, HashTable, Index, Options, Previous, QueryContext,
+    Service, State,
 };
 use serde::{Deserialize, Serialize};
 
@@ -13,19 +17,87 @@ pub(crate) struct Payment {
 }
 
 #[derive(Serialize, Deserialize, Data)]
-struct Transfer {
+pub(crate) struct Transfer {
     time: i64,
     payment: Payment,
 }
 
-struct ByAccount;
+#[derive(Serialize, Deserialize, Data)]
+pub(crate) struct ChargedTransfer {
+    time: i64,
+    payment: Payment,
+    #[serde(default)]
+    fee: u32,
+}
 
-impl Index for ByAccount {
-    type Row = Transfer;
+type Transfers<R> = DiskTable<u128, R, <R as Row>::Indexes>;
+
+/// What differs between the versions.
+pub(crate) trait Row: Data {
+    const RULES: u32;
+    type Indexes: DiskIndexes<Self>;
+
+    fn new(time: i64, payment: Payment) -> Self;
+    fn payment(&self) -> Payment;
+    fn statement(all: &Transfers<Self>, account: u32) -> impl Iterator<Item = (u128, Self)>;
+}
+
+impl Row for Transfer {
+    const RULES: u32 = 1;
+    type Indexes = ByAccount<Self>;
+
+    fn new(time: i64, payment: Payment) -> Self {
+        Self { time, payment }
+    }
+
+    fn payment(&self) -> Payment {
+        self.payment
+    }
+
+    fn statement(all: &Transfers<Self>, account: u32) -> impl Iterator<Item = (u128, Self)> {
+        all.by(ByAccount(PhantomData)).range(account..=account)
+    }
+}
+
+impl Row for ChargedTransfer {
+    const RULES: u32 = 2;
+    type Indexes = (ByAccount<Self>, ByPayee);
+
+    fn new(time: i64, payment: Payment) -> Self {
+        Self { time, payment, fee: payment.amount / 100 }
+    }
+
+    fn payment(&self) -> Payment {
+        self.payment
+    }
+
+    /// Reads the credits through the new index, so that an audit checks it.
+    fn statement(all: &Transfers<Self>, account: u32) -> impl Iterator<Item = (u128, Self)> {
+        let both = all.by(ByAccount::<Self>(PhantomData)).range(account..=account);
+        let debits = both.filter(move |(_, it)| it.payment.from == account);
+        debits.chain(all.by(ByPayee).range(account..=account))
+    }
+}
+
+pub(crate) struct ByAccount<R>(PhantomData<R>);
+
+impl<R: Row> Index for ByAccount<R> {
+    type Row = R;
     type Key = u32;
 
-    fn keys(transfer: &Transfer) -> impl IntoIterator<Item = u32> {
-        [transfer.payment.from, transfer.payment.to]
+    fn keys(transfer: &R) -> impl IntoIterator<Item = u32> {
+        [transfer.payment().from, transfer.payment().to]
+    }
+}
+
+pub(crate) struct ByPayee;
+
+impl Index for ByPayee {
+    type Row = ChargedTransfer;
+    type Key = u32;
+
+    fn keys(transfer: &ChargedTransfer) -> impl IntoIterator<Item = u32> {
+        [transfer.payment.to]
     }
 }
 
@@ -51,19 +123,26 @@ pub(crate) enum Answer {
     },
 }
 
-#[derive(Default, State)]
-pub(crate) struct History {
+#[derive(State)]
+pub(crate) struct History<R: Row = Transfer> {
     balances: HashTable<u32, i64>,
-    transfers: DiskTable<u128, Transfer, ByAccount>,
+    transfers: Transfers<R>,
 }
 
-impl Service for History {
+impl<R: Row> Default for History<R> {
+    fn default() -> Self {
+        Self { balances: HashTable::default(), transfers: DiskTable::default() }
+    }
+}
+
+impl<R: Row> Service for History<R> {
     type Command = (u128, Payment);
     type Query = Query;
     type Answer = Answer;
+    const RULES: u32 = R::RULES;
 
     fn execute(&mut self, context: &mut Context<'_, Self>, (id, payment): Self::Command) -> Answer {
-        if self.transfers.insert(id, Transfer { time: context.time(), payment }).is_some() {
+        if self.transfers.insert(id, R::new(context.time(), payment)).is_some() {
             context.undo();
             return Answer::Exists;
         }
@@ -73,18 +152,20 @@ impl Service for History {
     }
 
     fn query(&self, _: &QueryContext<'_>, query: Query) -> Answer {
-        let of_row = |(id, transfer): (u128, Transfer)| transfer.payment.digest(id);
+        let of_row = |(id, transfer): (u128, R)| transfer.payment().digest(id);
         match query {
-            Query::Transfer(id) => Answer::Transfer(self.transfers.get(&id).map(|it| it.payment)),
+            Query::Transfer(id) => Answer::Transfer(self.transfers.get(&id).map(|it| it.payment())),
             Query::Page(after) => {
                 let page = self.transfers.page(.., after.as_ref(), 10_000);
                 sum(page.rows.into_iter().map(of_row), page.next)
             }
-            Query::Statement(it) => {
-                sum(self.transfers.by(ByAccount).range(it..=it).map(of_row), None)
-            }
+            Query::Statement(it) => sum(R::statement(&self.transfers, it).map(of_row), None),
             Query::Balances => sum(self.balances.iter().map(|(id, it)| weigh(*id, *it)), None),
         }
+    }
+
+    fn previous() -> Option<Previous<Self>> {
+        (R::RULES > 1).then(Previous::new::<History>)
     }
 
     /// With a small buffer, a test meets many flushes and compactions.
