@@ -75,7 +75,8 @@ class Processes:
 
     def kill(self, *names: str) -> None:
         processes = [self.running.pop(name) for name in names]
-        has_ended = [name for name, it in zip(names, processes) if it.poll() is not None]
+        named = zip(names, processes, strict=True)
+        has_ended = [name for name, it in named if it.poll() is not None]
         for process in processes:
             process.kill()
         for process in processes:

@@ -120,8 +120,8 @@ pub(crate) fn convert(response: &RepairResponse<'_>) -> Option<(i64, Correlation
     let (session_id, correlation_id, answer) = match response {
         RepairResponse::HolesResponse(it) => {
             let position = |bytes: &[u8; 8]| Position(i64::from_le_bytes(*bytes));
-            let pairs = it.ranges.as_chunks::<8>().0.chunks_exact(2);
-            let ranges = pairs.map(|pair| (position(&pair[0]), position(&pair[1]))).collect();
+            let pairs = it.ranges.as_chunks::<8>().0.as_chunks::<2>().0.iter();
+            let ranges = pairs.map(|[from, to]| (position(from), position(to))).collect();
             let unsearched = (it.unsearched_from >= 0)
                 .then_some((Position(it.unsearched_from), Position(it.unsearched_to)));
             (it.control_session_id, it.correlation_id, Answer::Holes(Holes { ranges, unsearched }))

@@ -8,7 +8,7 @@ use super::ConnectionError;
 
 /// An answer on its way to the caller. A short one is allocated only there, because memory that
 /// one thread allocates and another frees takes the slow paths of the allocator.
-pub(crate) type Payload = SmallVec<[u8; 128]>;
+pub(crate) type Payload = SmallVec<u8, 128>;
 
 /// Identifies a call. Later calls have higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

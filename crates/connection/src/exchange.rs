@@ -243,10 +243,7 @@ impl Numbering {
 
     #[inline]
     fn answer_event(&self, number: i64, payload: &[u8]) -> WorkerEvent {
-        WorkerEvent::Answer(
-            self.number_offset + number.cast_unsigned(),
-            Payload::from_slice(payload),
-        )
+        WorkerEvent::Answer(self.number_offset + number.cast_unsigned(), Payload::from(payload))
     }
 
     /// Ends the handshake if `message` shows whether the service uses numbered messages.
@@ -328,7 +325,7 @@ mod tests {
         let expected = [
             WorkerEvent::Received(Received::Unanswered { number: 1 }),
             WorkerEvent::Received(Received::Unanswered { number: 2 }),
-            WorkerEvent::Answer(3, Payload::from_slice(b"c")),
+            WorkerEvent::Answer(3, Payload::from(b"c")),
         ];
         assert_eq!(exchange.events, expected);
     }

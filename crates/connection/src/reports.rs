@@ -146,6 +146,7 @@ mod tests {
 
     struct Caller;
 
+    #[expect(clippy::manual_noop_waker, reason = "the callers need wakers that differ")]
     impl Wake for Caller {
         fn wake(self: Arc<Self>) {}
     }

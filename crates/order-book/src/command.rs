@@ -155,7 +155,7 @@ impl Report {
 
 /// Writes words of 8 bytes in little-endian order; returns the bytes written.
 pub(crate) fn write_words<'b, const N: usize>(buffer: &'b mut [u8; N], words: &[u64]) -> &'b [u8] {
-    for (target, word) in buffer.chunks_exact_mut(8).zip(words) {
+    for (target, word) in buffer.as_chunks_mut::<8>().0.iter_mut().zip(words) {
         target.copy_from_slice(&word.to_le_bytes());
     }
     &buffer[..N.min(8 * words.len())]

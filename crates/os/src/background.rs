@@ -58,7 +58,7 @@ impl Workers for OsWorkers {
 
     fn entropy(&self) -> Option<u64> {
         let mut bytes = [0; 8];
-        getrandom::getrandom(&mut bytes).ok().map(|()| u64::from_le_bytes(bytes))
+        getrandom::fill(&mut bytes).ok().map(|()| u64::from_le_bytes(bytes))
     }
 
     fn open(&self) -> Box<dyn Background> {

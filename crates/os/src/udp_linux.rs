@@ -329,7 +329,7 @@ impl ReceiveScratch {
     /// Receives at most the requested number of messages, and returns how many.
     fn receive(&mut self, socket: &socket2::Socket, requested: usize) -> io::Result<usize> {
         let requested = requested.min(RECEIVE_BATCH);
-        let buffers = self.bytes.chunks_exact_mut(DATAGRAM_LENGTH_MAX);
+        let buffers = self.bytes.as_chunks_mut::<DATAGRAM_LENGTH_MAX>().0.iter_mut();
         for (index, buffer) in buffers.take(requested).enumerate() {
             self.iovecs[index] =
                 libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };

@@ -21,6 +21,7 @@ use pyo3::types::PyDict;
 
 use convert::{to_duration, to_exception, to_object, to_options};
 use pending::{PendingAnswer, SharedAnswer};
+use sha2 as _;
 
 /// How often a waiting call checks for signals, such as Ctrl-C, so that Python can handle them.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);

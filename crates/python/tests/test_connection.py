@@ -31,7 +31,7 @@ class ConnectionTest(unittest.TestCase):
         self.directory = directory.name
         self.driver = f"embedded:{self.directory}"
 
-    def start_client(self, statement: str) -> "subprocess.Popen[bytes]":
+    def start_client(self, statement: str) -> subprocess.Popen[bytes]:
         """Starts a process that connects and then runs the statement."""
         connect = f"cluster = coracle.connect({MEMBERS!r}, driver={self.driver!r})"
         program = f"import coracle; {connect}; print(flush=True); {statement}"
@@ -51,7 +51,7 @@ class ConnectionTest(unittest.TestCase):
         member = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.addCleanup(member.close)
         member.bind(("127.0.0.1", 0))
-        return "127.0.0.1:%d" % member.getsockname()[1]
+        return f"127.0.0.1:{member.getsockname()[1]}"
 
     def test_a_request_that_has_timed_out_can_be_waited_for(self) -> None:
         with coracle.connect(MEMBERS) as cluster:

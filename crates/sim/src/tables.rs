@@ -89,7 +89,7 @@ impl Version for SimVersion {
     }
 
     fn apply(&self, batch: &Batch) -> io::Result<Arc<dyn Version>> {
-        let (mut next, copy) = (self.clone(), Bytes::from_slice);
+        let (mut next, copy) = (self.clone(), |it: &[u8]| Bytes::from(it));
         if batch.is_empty() && !self.is_due() {
             return Ok(Arc::new(next));
         }
@@ -157,7 +157,7 @@ fn encode(run: &Rows) -> Vec<u8> {
 fn decode(mut bytes: &[u8]) -> Rows {
     let mut part = || {
         let length = i32::from_le_bytes(*bytes.split_off(..4)?.first_chunk()?);
-        bytes.split_off(..usize::try_from(length).ok()?).map(Bytes::from_slice)
+        bytes.split_off(..usize::try_from(length).ok()?).map(Bytes::from)
     };
     std::iter::from_fn(|| Some((part()?, part()))).collect()
 }

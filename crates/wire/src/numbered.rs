@@ -333,7 +333,7 @@ fn status_of(word: i64) -> AnswerStatus {
 fn to_bytes<const WORDS: usize, const LENGTH: usize>(words: [i64; WORDS]) -> [u8; LENGTH] {
     const { assert!(LENGTH == 8 * WORDS) };
     let mut bytes = [0; LENGTH];
-    for (target, word) in bytes.chunks_exact_mut(8).zip(words) {
+    for (target, word) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(words) {
         target.copy_from_slice(&word.to_le_bytes());
     }
     bytes
@@ -348,7 +348,7 @@ fn encode_with_mark<const WORDS: usize, const LENGTH: usize>(
     const { assert!(LENGTH == 8 * (WORDS + 1)) };
     let mut bytes = [0; LENGTH];
     bytes[..8].copy_from_slice(&compute_mark(seed, words).to_le_bytes());
-    for (target, word) in bytes[8..].chunks_exact_mut(8).zip(words) {
+    for (target, word) in bytes[8..].as_chunks_mut::<8>().0.iter_mut().zip(words) {
         target.copy_from_slice(&word.to_le_bytes());
     }
     bytes

@@ -3,8 +3,6 @@
 The roles, their options and their output are those of java/Peer.java.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable

@@ -29,36 +29,32 @@ pub(crate) const TESTS: &[Test] = &[
 ];
 
 const PACKAGE: &str = "pyaeron==0.1.0";
-/// The interpreters for which the package is built.
-const INTERPRETERS: [&str; 4] = ["python3.12", "python3.13", "python3.14", "python3.15"];
+const INTERPRETER: &str = "python3.15";
 /// Number of messages that each publisher sends. Python generates them slowly.
 const COUNT: u64 = 300;
 
-/// An interpreter, and the directory in which the package is installed for it.
+/// The directory in which the package is installed.
 struct Python {
-    interpreter: &'static str,
     packages: PathBuf,
 }
 
 impl Python {
     /// Installs the package beside this program, unless it is there.
     fn prepare() -> Result<Self, String> {
-        let runs = |name: &&str| output_of(name, &["--version"]).is_ok();
-        let interpreter = INTERPRETERS.into_iter().find(runs);
-        let interpreter = interpreter.ok_or("Aeron's C client needs Python 3.12 to 3.15")?;
+        output_of(INTERPRETER, &["--version"]).map_err(|_| "Aeron's C client needs Python 3.15")?;
         let program = std::env::current_exe().map_err(text)?;
-        let packages = program.with_file_name(format!("{PACKAGE}-{interpreter}"));
+        let packages = program.with_file_name(format!("{PACKAGE}-{INTERPRETER}"));
         if !packages.exists() {
             let target = packages.display().to_string();
             let install = ["-m", "pip", "install", "--only-binary", ":all:", "--target", &target];
-            output_of(interpreter, &[&install[..], &[PACKAGE]].concat())?;
+            output_of(INTERPRETER, &[&install[..], &[PACKAGE]].concat())?;
         }
-        Ok(Self { interpreter, packages })
+        Ok(Self { packages })
     }
 
     /// Starts a process with a role of `python/peer.py`, and waits until it is ready.
     fn start(&self, role: &str, options: &[(&str, String)]) -> Result<Peer, String> {
-        let mut command = Command::new(self.interpreter);
+        let mut command = Command::new(INTERPRETER);
         os::process::bind_to_parent(&mut command);
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("python/peer.py");
         command.env("PYTHONPATH", &self.packages).arg("-u").arg(script);

@@ -13,7 +13,6 @@ import subprocess
 import threading
 import time
 from pathlib import Path
-from typing import Optional
 
 import httpx
 from containers import ENTRY_POINT, NODE_ADDRESS, Container, Host, mount_memory
@@ -64,7 +63,7 @@ def publish(directory: Path, files: dict[str, bytes], mode: int, group: int) -> 
 
 class Probe:
     def __init__(self, container: Json, kind: str, address: str) -> None:
-        self.probe: Optional[Json] = container.get(f"{kind}Probe")
+        self.probe: Json | None = container.get(f"{kind}Probe")
         self.passes, self.failures, self.due = self.probe is None, 0, 0.0
         if self.probe:
             get = self.probe["httpGet"]
@@ -95,8 +94,8 @@ class Pod:
         self.path = path / f"{self.name}.{self.metadata['uid'][:8]}"
         self.log = self.path / "log"
         self.host = Host(self.path)
-        self.container: Optional[Container] = None
-        self.pre_stop: Optional[subprocess.Popen[bytes]] = None
+        self.container: Container | None = None
+        self.pre_stop: subprocess.Popen[bytes] | None = None
         self.exit_codes: list[int] = []
         self.starts, self.start_due, self.kill_due = 0, 0.0, 0.0
         self.is_ready = self.is_terminated = False
@@ -224,7 +223,7 @@ class Pod:
         if time.monotonic() > self.kill_due:
             container.signal(signal.SIGKILL)
 
-    def new_status(self) -> Optional[Json]:
+    def new_status(self) -> Json | None:
         """None if nothing has changed."""
         phase, now = "Running" if self.starts else "Pending", timestamp()
         state: Json = {"running": {"startedAt": now}} if self.container else {"waiting": {}}

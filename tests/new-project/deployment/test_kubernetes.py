@@ -8,6 +8,7 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 import httpx
@@ -133,7 +134,7 @@ class Release:
         deposit()
         assert len(times) - 1 == self.deposits - first
         assert self.call("query", {"Balance": "ann"}).json() == {"Ok": self.deposits}
-        gap = max(later - earlier for earlier, later in zip(times, times[1:]))
+        gap = max(later - earlier for earlier, later in pairwise(times))
         print(f"{title}: {len(times) - 1} deposits, none lost, longest gap {gap:.2f} s")
 
 

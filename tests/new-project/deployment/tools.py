@@ -19,7 +19,7 @@ Json = dict[str, Any]
 http = httpx.Client(timeout=10, trust_env=False)
 
 
-def attempt(*words: object, **options: Any) -> "subprocess.CompletedProcess[str]":
+def attempt(*words: object, **options: Any) -> subprocess.CompletedProcess[str]:
     options.setdefault("timeout", 400)
     command = list(map(str, words))
     return subprocess.run(command, capture_output=True, text=True, check=False, **options)

@@ -97,7 +97,7 @@ fn install_package(target: &Path, profile: &str) -> Result<(), String> {
 
 fn compile_c(source: &str, program: &Path, link: &[OsString]) -> Result<(), String> {
     let mut cc = Command::new("cc");
-    cc.args(["-std=c99", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-I"]);
+    cc.args(["-std=c23", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-I"]);
     cc.arg(root().join("crates/c/include")).arg(root().join(source));
     output_of(cc.args(link).arg("-o").arg(program)).map(drop)
 }

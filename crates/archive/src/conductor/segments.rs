@@ -478,7 +478,7 @@ impl Conductor {
         let mut position = base;
         while position < base + term_length {
             read_exact_at(&*file, &mut chunk, (position - base).cast_unsigned())?;
-            for bytes in chunk.chunks_exact(HEADER_LENGTH) {
+            for bytes in chunk.as_chunks::<HEADER_LENGTH>().0 {
                 let Some(header) = Header::read(bytes) else { break };
                 if header.frame_length != 0 {
                     if header.is_at(recording.frame_location(position)) {

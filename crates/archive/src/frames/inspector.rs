@@ -343,7 +343,7 @@ impl<'a> Inspector<'a> {
             // Skips quickly over the buffered places whose frame length is zero.
             if self.buffered.contains(&position) {
                 let rest = &self.buffer[(position - self.buffered.start) as usize..];
-                let places = rest.chunks_exact(HEADER_LENGTH);
+                let places = rest.as_chunks::<HEADER_LENGTH>().0.iter();
                 position += STEP * places.take_while(|it| it[..4] == [0; 4]).count() as i64;
             }
         }

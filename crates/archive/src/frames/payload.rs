@@ -165,7 +165,7 @@ pub(crate) fn flipped_byte(frame: &[u8], header: &Header) -> Option<usize> {
 pub(crate) fn matching_length(bytes: &[u8]) -> Option<usize> {
     let stored = Header::read(bytes)?.session_id.cast_unsigned();
     let (mut crc32c, mut crc32) = (0, crc32fast::Hasher::new());
-    let index = bytes[HEADER_LENGTH..].chunks_exact(HEADER_LENGTH).position(|part| {
+    let index = bytes[HEADER_LENGTH..].as_chunks::<HEADER_LENGTH>().0.iter().position(|part| {
         crc32c = crc32c::crc32c_append(crc32c, part);
         crc32.update(part);
         crc32c == stored || crc32.clone().finalize() == stored

@@ -242,7 +242,7 @@ impl Container {
             self.host.damage().into_iter().for_each(|it| tables.shelf.suspect(&it.suspects));
         }
         let earlier = std::mem::replace(&mut self.host, Host::new(service, &self.config));
-        self.host.last_build = Some(earlier.gate.build()).filter(|_| earlier.has_joined_live);
+        self.host.last_build = earlier.has_joined_live.then(|| earlier.gate.build());
         (self.host.gate, self.host.receipts) =
             (Gate::new(earlier.gate.build(), None), earlier.receipts);
         self.earlier_receipt = None;

@@ -16,7 +16,7 @@ const GAPS_MAX: usize = 1024;
 pub(super) struct Gaps(BTreeMap<Bytes, (Bytes, u64)>);
 
 pub(super) fn after(key: &[u8]) -> Bytes {
-    let mut next = Bytes::from_slice(key);
+    let mut next = Bytes::from(key);
     next.push(0);
     next
 }

@@ -95,7 +95,7 @@ impl DiskMap {
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Bytes> {
         if let Some(value) = self.batches().find_map(|it| it.get(key)) {
-            return value.map(Bytes::from_slice);
+            return value.map(Bytes::from);
         }
         let base = self.base.as_ref().filter(|_| key.len() <= KEY_LENGTH_MAX)?;
         let mut attempts = 0;

@@ -29,7 +29,7 @@ impl DiskMap {
     /// The range of all keys.
     #[must_use]
     pub fn everything() -> Range<Bytes> {
-        Bytes::from_slice(&[0])..Bytes::from_slice(&[1])
+        Bytes::from(&[0])..Bytes::from(&[1])
     }
 
     /// There are no rows if the range ends before it begins.
@@ -51,7 +51,7 @@ impl<'a> Rows<'a> {
     fn open(&self, is_back: bool) -> Vec<Source<'a>> {
         let range = || &self.rest.start[..]..&self.rest.end[..];
         let batches = self.map.batches().filter(|it| !it.is_empty()).map(|batch| {
-            let (entries, copy) = (batch.range(range(), is_back), Bytes::from_slice);
+            let (entries, copy) = (batch.range(range(), is_back), |it: &[u8]| Bytes::from(it));
             Box::new(entries.map(move |(key, value)| Ok((copy(key), value.map(copy))))) as Box<_>
         });
         let files = self.map.base.as_ref().and_then(|it| Some(it.version()?.range(range())));

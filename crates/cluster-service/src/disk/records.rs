@@ -84,7 +84,7 @@ fn record_of<B: AsRef<[u8]>>(
         }
         last = Some(key);
     }
-    Some((record, Bytes::from_slice(last?.as_ref())))
+    Some((record, Bytes::from(last?.as_ref())))
 }
 
 impl StoredMap {

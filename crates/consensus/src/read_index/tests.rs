@@ -117,7 +117,7 @@ impl Cluster {
                     if kind > 85 {
                         self.in_flight.push((to, message));
                     }
-                    self.step(to.0 as usize, Some(message).filter(|_| kind > 30));
+                    self.step(to.0 as usize, (kind > 30).then_some(message));
                 }
             }
             self.step(id, None);

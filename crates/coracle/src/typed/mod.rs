@@ -51,7 +51,6 @@ pub use typed::{Field, Part, derived};
 
 /// The `main` function of a member that runs `S`. It takes the arguments of
 /// [`run_service`](crate::run_service).
-#[must_use]
 pub fn run<S: Service>() -> ExitCode {
     host::run_typed_service(|| Box::<Typed<S>>::default())
 }

@@ -40,11 +40,11 @@ impl Tls {
     ) -> Result<Self, String> {
         // The library accepts some certificates that this parser does not.
         let own = x509_cert::Certificate::from_der(&certificates(chain)?[0]).ok();
-        let own = own.map(|it| it.tbs_certificate);
-        if own.as_ref().is_some_and(|it| it.version != Version::V3) {
+        let own = own.as_ref().map(x509_cert::Certificate::tbs_certificate);
+        if own.is_some_and(|it| it.version() != Version::V3) {
             return Err(at(chain)(NOT_VERSION_3));
         }
-        let expiry_s = own.map(|it| it.validity.not_after.to_unix_duration().as_secs());
+        let expiry_s = own.map(|it| it.validity().not_after.to_unix_duration().as_secs());
         Ok(Self { acceptor: acceptor(chain, key, authorities)?, expiry_s })
     }
 
@@ -114,18 +114,22 @@ fn text_of(value: &Any) -> Option<String> {
 
 /// The common name of a verified certificate, or else its first DNS name, URI or mail address.
 pub(super) fn caller_in(certificate: &[u8], options: &GatewayOptions) -> Option<Caller> {
-    let content = x509_cert::Certificate::from_der(certificate).ok()?.tbs_certificate;
-    let attributes = content.subject.0.iter().flat_map(|it| it.0.iter());
-    let name: Arc<str> = match attributes.rev().find(|it| it.oid == COMMON_NAME) {
+    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
+    let content = certificate.tbs_certificate();
+    let name: Arc<str> = match content.subject().iter().filter(|it| it.oid == COMMON_NAME).last() {
         Some(attribute) => text_of(&attribute.value)?.into(),
-        None => content.get::<SubjectAltName>().ok()??.1.0.iter().find_map(|name| match name {
-            GeneralName::DnsName(it)
-            | GeneralName::UniformResourceIdentifier(it)
-            | GeneralName::Rfc822Name(it) => Some(it.as_str().into()),
-            _ => None,
-        })?,
+        None => {
+            content.get_extension::<SubjectAltName>().ok()??.1.0.iter().find_map(
+                |name| match name {
+                    GeneralName::DnsName(it)
+                    | GeneralName::UniformResourceIdentifier(it)
+                    | GeneralName::Rfc822Name(it) => Some(it.as_str().into()),
+                    _ => None,
+                },
+            )?
+        }
     };
     let proof =
-        Proof::Certificate { expiry_s: content.validity.not_after.to_unix_duration().as_secs() };
+        Proof::Certificate { expiry_s: content.validity().not_after.to_unix_duration().as_secs() };
     is_name(&name, options).then_some(Caller { name, proof })
 }

@@ -45,7 +45,7 @@ impl Host {
 }
 
 fn copy(bytes: &[u8]) -> Bytes {
-    Bytes::from_slice(bytes)
+    Bytes::from(bytes)
 }
 
 fn key(number: u64) -> Bytes {

@@ -1,7 +1,5 @@
 """Copies of tables, with which a late consumer of the feed begins."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The exceptions of the package. The native module looks them up by name."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """Consumers of the events that a service emits."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from ._native import feed_advance, feed_query

@@ -1,7 +1,5 @@
 """All that a read model needs: a copy of tables whenever the feed cannot serve, then events."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Any
 

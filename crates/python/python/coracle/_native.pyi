@@ -1,11 +1,9 @@
 from os import PathLike
-from typing import Any, Generic, TypeVar, final
+from typing import Any, final
 
 from ._received import Received
 
 __all__ = ["Connection", "Operation", "Operations", "PendingAnswer", "connect"]
-
-_T_co = TypeVar("_T_co", covariant=True)
 
 @final
 class PendingAnswer: ...
@@ -32,13 +30,13 @@ class Connection:
     def __exit__(self, kind: object, error: object, traceback: object, /) -> None: ...
 
 @final
-class Operation(Generic[_T_co]):
+class Operation[T]:
     @property
     def id(self) -> int: ...
     @property
     def timeout(self) -> float: ...
     def poll(self) -> bool: ...
-    def finish(self, connection: Connection | None) -> _T_co: ...
+    def finish(self, connection: Connection | None) -> T: ...
     def cancel(self) -> None: ...
 
 @final

@@ -1,7 +1,6 @@
 """What `Connection.receive` returns. The native module looks the classes up by name."""
 
 from dataclasses import dataclass
-from typing import Union
 
 
 @dataclass(frozen=True)
@@ -73,6 +72,7 @@ class ReportsLost:
     last: int
 
 
-Received = Union[
-    Answer, Message, NewLeader, NewSession, Unanswered, TooLongAnswer, Dropped, Report, ReportsLost
-]
+Received = (
+    Answer | Message | NewLeader | NewSession | Unanswered | TooLongAnswer | Dropped
+    | Report | ReportsLost
+)

@@ -1,11 +1,9 @@
 """Lets tasks of an event loop wait for the operations of one connection."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from ._errors import Error
 from ._native import Operations
@@ -13,7 +11,6 @@ from ._native import Operations
 if TYPE_CHECKING:
     from ._native import Connection, Operation
 
-T = TypeVar("T")
 
 # Timeouts are checked at most this often, in seconds, because each check visits all waiting calls.
 CHECK_INTERVAL_MIN = 0.005
@@ -31,7 +28,7 @@ class Waiter:
         self._timer: asyncio.TimerHandle | None = None
         self._next_check = math.inf
 
-    async def run(
+    async def run[T](
         self, operation: Operation[T], connection: Connection | None, *, only_in_task: bool = False
     ) -> T:
         """Returns the result. With `only_in_task`, a cancelled operation has had no effect."""

@@ -6,8 +6,6 @@
 The calls, options and exceptions are those of `coracle.Connection`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any

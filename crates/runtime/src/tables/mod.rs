@@ -22,7 +22,7 @@ pub const KEY_LENGTH_MAX: usize = 32 << 10;
 const PIECE_LENGTH: u64 = 256 << 10;
 
 /// A key or a value. Most need no allocation.
-pub type Bytes = smallvec::SmallVec<[u8; 32]>;
+pub type Bytes = smallvec::SmallVec<u8, 32>;
 /// Keys with their values, or with `None` where the marker of a removal is still stored.
 pub type Entries = Box<dyn DoubleEndedIterator<Item = io::Result<(Bytes, Option<Bytes>)>> + Send>;
 

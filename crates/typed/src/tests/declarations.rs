@@ -81,7 +81,7 @@ data! {
         marker: PhantomData<[T; N]>,
     }
 
-    struct Dropping(String, #[serde(default = "u8::max_value")] u8);
+    struct Dropping(String, #[serde(default = "highest")] u8);
 
     #[serde(tag = "kind")]
     enum Buffered<T> {
@@ -138,4 +138,8 @@ fn a_type_with_its_own_encoding_may_leave_out_a_trusted_field() {
 
     let Buffered::With { value, .. } = &restored[&7] else { panic!("another variant") };
     assert_eq!((value.name, value.cache.get()), ("yes", None));
+}
+
+const fn highest() -> u8 {
+    u8::MAX
 }

@@ -37,7 +37,7 @@ impl CorruptionKey {
     pub fn encode(&self) -> [u8; KEY_LENGTH] {
         let mut bytes = [0; KEY_LENGTH];
         let fields = [self.archive_id, self.recording_id, self.position, self.end];
-        for (target, field) in bytes.chunks_exact_mut(8).zip(fields) {
+        for (target, field) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(fields) {
             target.copy_from_slice(&field.to_le_bytes());
         }
         bytes

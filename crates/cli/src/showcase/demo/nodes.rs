@@ -196,15 +196,10 @@ impl Drop for Nodes {
 /// The value of `--members` for `coracle node`: the id and five endpoints of each member. The
 /// fourth endpoint is for catch-up. It has port 0, so that the kernel chooses the port.
 fn members_option(ports: &[u16]) -> String {
-    let member = |(id, ports): (usize, &[u16])| match ports {
-        [ingress, consensus, log, archive] => format!(
-            "{id},{HOST}:{ingress},{HOST}:{consensus},{HOST}:{log},{HOST}:0,{HOST}:{archive}"
-        ),
-        // Not reached: each chunk has `PORTS_PER_MEMBER` ports.
-        _ => String::new(),
+    let member = |(id, [ingress, consensus, log, archive]): (usize, &[u16; PORTS_PER_MEMBER])| {
+        format!("{id},{HOST}:{ingress},{HOST}:{consensus},{HOST}:{log},{HOST}:0,{HOST}:{archive}")
     };
-    let members: Vec<String> =
-        ports.chunks_exact(PORTS_PER_MEMBER).enumerate().map(member).collect();
+    let members: Vec<String> = ports.as_chunks().0.iter().enumerate().map(member).collect();
     members.join("|")
 }
 

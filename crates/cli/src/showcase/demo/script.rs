@@ -223,8 +223,7 @@ impl Script {
             }
             Stage::RequestSnapshot => {
                 let request = Action::RequestSnapshot(leader(observed)?);
-                Some((Stage::RequestSnapshot, Some(request)))
-                    .filter(|_| !self.is_timed_out(observed))
+                (!self.is_timed_out(observed)).then_some((Stage::RequestSnapshot, Some(request)))
             }
             Stage::Snapshot => {
                 let has_snapshot =
@@ -269,8 +268,8 @@ impl Script {
     fn kill_leader(&mut self, observed: &Observation<'_>) -> Option<(Stage, Option<Action>)> {
         let member = leader(observed)?;
         if observed.in_flight < IN_FLIGHT_MIN || observed.connected_to != Some(member) {
-            return Some((Stage::FillWindow, Some(Action::SendAhead)))
-                .filter(|_| !self.is_timed_out(observed));
+            return (!self.is_timed_out(observed))
+                .then_some((Stage::FillWindow, Some(Action::SendAhead)));
         }
         self.milestones.kill =
             Some(Kill { member, at: observed.now, in_flight: observed.in_flight });

@@ -53,7 +53,9 @@ impl ServicePositions {
 
     fn read(&self) -> Option<Position> {
         let value = |(reader, id): &(CounterReader, i64)| {
-            Some(Position(reader.get())).filter(|_| reader.registration_id() == *id)
+            // The id is read last, so that it shows a counter that was reused meanwhile.
+            let position = Position(reader.get());
+            (reader.registration_id() == *id).then_some(position)
         };
         self.counters.iter().filter_map(value).min()
     }

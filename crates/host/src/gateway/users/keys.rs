@@ -110,7 +110,7 @@ fn from_pem(text: &[u8]) -> Option<Vec<Key>> {
     let bare = bare.filter_map(|it| SubjectPublicKeyInfoOwned::from_der(&it).ok());
     let certified = CertificateDer::pem_slice_iter(text).map_while(Result::ok);
     let certified = certified.filter_map(|it| x509_cert::Certificate::from_der(&it).ok());
-    let certified = certified.map(|it| it.tbs_certificate.subject_public_key_info);
+    let certified = certified.map(|it| it.tbs_certificate().subject_public_key_info().clone());
     let all: Vec<_> = bare.chain(certified).collect();
     let key_of = |info: SubjectPublicKeyInfoOwned| {
         let bytes = info.subject_public_key.as_bytes()?;

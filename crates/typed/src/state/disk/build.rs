@@ -229,7 +229,7 @@ impl Build {
                 map.replace(key, Some(value), None);
             } else if let Some(other) = is_unique.then(|| map.get(key)).flatten() {
                 let cause = "two rows get the same key in the table or in a unique index".into();
-                return Err(fail(cause, Some(other).filter(|_| *number > 0)));
+                return Err(fail(cause, (*number > 0).then_some(other)));
             } else {
                 map.replace(key, None, Some(value));
             }

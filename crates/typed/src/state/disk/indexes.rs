@@ -52,8 +52,8 @@ pub(super) fn set_entries<V>(
             if index.is_unique {
                 return entries.push((number, key, row_key.clone()));
             }
-            let length = Bytes::from_slice(&(key.len() as u16).to_le_bytes());
-            key.extend_from_slice(row_key);
+            let length = Bytes::from(&(key.len() as u16).to_le_bytes());
+            key.extend_from_slice_copy(row_key);
             entries.push((number, key, length));
         });
     }

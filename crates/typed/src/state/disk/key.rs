@@ -47,7 +47,7 @@ impl KeyWriter {
         let unused = if is_negative { bits.leading_ones() } else { bits.leading_zeros() } / 8;
         let length = 16 - unused as u8;
         self.0.push(if is_negative { ZERO - 1 - length } else { ZERO + length });
-        self.0.extend_from_slice(&bits.to_be_bytes()[unused as usize..]);
+        self.0.extend_from_slice_copy(&bits.to_be_bytes()[unused as usize..]);
     }
 }
 
