@@ -32,11 +32,12 @@ pub enum Gauge {
     ElectionCount,
     LeadershipTermId,
     SnapshotResult,
+    StartPosition,
 }
 
 impl Gauge {
     /// All counters, in the order of their creation.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::ModuleState,
         Self::NodeRole,
         Self::ControlToggle,
@@ -53,9 +54,10 @@ impl Gauge {
         Self::ElectionCount,
         Self::LeadershipTermId,
         Self::SnapshotResult,
+        Self::StartPosition,
     ];
 
-    /// Type id of the counter. All but [`Gauge::SnapshotResult`] exist in Aeron too.
+    /// Type id of the counter. All but the last two exist in Aeron too.
     #[must_use]
     pub const fn type_id(self) -> CounterTypeId {
         self.row().type_id
@@ -79,6 +81,7 @@ impl Gauge {
             Self::ElectionCount => rows::ELECTION_COUNT,
             Self::LeadershipTermId => rows::LEADERSHIP_TERM_ID,
             Self::SnapshotResult => rows::SNAPSHOT_RESULT,
+            Self::StartPosition => rows::START_POSITION,
         }
     }
 
@@ -119,7 +122,8 @@ impl Gauge {
             | Self::CyclesExceeded
             | Self::NodeControlToggle
             | Self::MaxSnapshotDuration
-            | Self::SnapshotsExceeded => return None,
+            | Self::SnapshotsExceeded
+            | Self::StartPosition => return None,
         })
     }
 }

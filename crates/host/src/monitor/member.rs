@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use cluster::control::Part;
-use cluster::counters::{Gauge, RECOVERY_TYPE, SESSION_TYPE};
+use cluster::counters::{Gauge, SESSION_TYPE};
 use cluster::retention::counters::SnapshotCounter;
 use cluster::{fingerprints, repair, statistics, transfer};
 use consensus::ElectionState;
@@ -18,7 +18,7 @@ use wire::cluster::snapshot_join::{self, JoinPhase};
 use wire::counters::CounterTypeId;
 use wire::counters::table::{archive, service};
 
-use super::counters::{Counters, key_i32, key_i64};
+use super::counters::{Counters, key_i32};
 use super::peers::Peers;
 use super::status::{
     CommitLatency, Condition, ConsensusStatus, Join, Peer, Phase, Progress, ServiceStatus,
@@ -152,7 +152,7 @@ impl<'a> MemberCounters<'a> {
             module_state: state_name(value(Gauge::ModuleState)),
             election_state: election_name(value(Gauge::ElectionState)),
             control_toggle: toggle_name(value(Gauge::ControlToggle)),
-            recovery_position: self.own_records(RECOVERY_TYPE).next().map(|it| key_i64(it, 8)),
+            recovery_position: self.value(Gauge::StartPosition),
             leadership_term_id,
             commit_position,
             recorded_position,

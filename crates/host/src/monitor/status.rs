@@ -294,7 +294,7 @@ pub struct ConsensusStatus {
     /// The request of an operator that the leader executes; else `neutral` or `inactive`.
     #[serde(default)]
     pub control_toggle: String,
-    /// Until the services have started: the position of their snapshot, or 0 if there is none.
+    /// The position of the snapshot from which this member has started, or 0 if it had none.
     pub recovery_position: Option<i64>,
     pub leadership_term_id: i64,
     pub commit_position: i64,

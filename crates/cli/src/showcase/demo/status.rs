@@ -18,7 +18,6 @@ pub(crate) struct Status {
     /// How many snapshots the member has taken since its start.
     pub(crate) snapshots: i64,
     /// Log position of the snapshot from which the member recovers; 0 if there is no snapshot.
-    /// `None` before the recovery begins, and again once the service has started.
     pub(crate) recovery_position: Option<i64>,
     /// State of the member's order book; `None` until the service has started.
     pub(crate) book: Option<Book>,
@@ -113,7 +112,7 @@ fn book_of(gauges: [Option<i64>; GAUGES.len()]) -> Option<Book> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster::counters::{Gauge, RECOVERY_TYPE};
+    use cluster::counters::Gauge;
     use coracle::{Client, Driver, Wait as _};
 
     #[test]
@@ -154,10 +153,10 @@ mod tests {
         let directory = driver.directory().to_path_buf();
         let options = client::Config { directory, ..Default::default() };
         let client = Client::connect(options).unwrap();
-        let mut key = [0; 32];
-        key[8..16].copy_from_slice(&64_000_i64.to_le_bytes());
-        let add = |type_id| client.add_counter(type_id, &key, "a label").wait().unwrap();
-        let _others = [RECOVERY_TYPE, Gauge::NodeRole.type_id()].map(add);
+        let add = |type_id| client.add_counter(type_id, &[0; 32], "a label").wait().unwrap();
+        let [mut start, _role] =
+            [Gauge::StartPosition, Gauge::NodeRole].map(Gauge::type_id).map(add);
+        start.set(64_000);
         let mut term = add(Gauge::LeadershipTermId.type_id());
         let gauges = (GAUGE_TYPE..).take(GAUGES.len()).map(CounterTypeId);
         let mut gauges: Vec<_> = gauges.map(add).collect();

@@ -52,12 +52,13 @@ fn first_event(events: &str, condition: impl Fn(&str) -> bool) -> &str {
 fn a_changed_matching_rule_is_found_at_the_first_order_that_differs() {
     let _one_test = ONE_TEST.lock();
     let mut demo = Command::new(CORACLE);
-    demo.args(["demo", "--duration", "8", "--rate", "500", "--keep"]).stdout(Stdio::null());
-    let mut demo = demo.spawn().unwrap();
+    demo.args(["demo", "--duration", "8", "--rate", "500", "--keep"]).stdout(Stdio::piped());
+    let demo = demo.spawn().unwrap();
     let name = format!("coracle-demo-{}", demo.id());
     let [disk, _memory] =
         [std::env::temp_dir(), "/dev/shm".into()].map(|it| Directory(it.join(&name)));
-    assert!(demo.wait().unwrap().success());
+    let output = demo.wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     let member = &disk.0.join("member-0");
     let [same, cancels, loses] =
         ["same-rules", "cancels-remainder", "loses-priority"].map(|it| program(&disk.0, it));

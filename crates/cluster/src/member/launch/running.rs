@@ -35,7 +35,10 @@ impl ConsensusModule {
         snapshots: Option<&SnapshotSet>,
         now: Now,
     ) {
-        let Resources { client, startup, services, peers, gauges, repair } = resources;
+        let Resources { client, startup, services, peers, mut gauges, repair } = resources;
+        if let Some(start) = gauges.get_mut(counters::Gauge::StartPosition) {
+            start.set(snapshots.map_or(0, |it| it.position.0));
+        }
         let StartupContext { mut directory, settings, identity, lists, replacements, .. } = startup;
         let findings = std::mem::take(&mut directory.findings);
         let handle = client.handle();

@@ -42,6 +42,8 @@ crate::counters! {
     /// On the leader, the position of the newest snapshot if a quorum has recorded it, else the
     /// negative position; 0 if this leader has requested none.
     SNAPSHOT_RESULT = 1141, "Cluster snapshot result";
+    /// Log position of the snapshot from which this member has started; 0 if it had none.
+    START_POSITION = 899, "Cluster start position";
     /// Messages that were refused, because their sender may not speak for that member or session.
     UNAUTHORISED = 870, "Cluster unauthorised messages" => "member_unauthorised_messages_total";
 }
