@@ -122,10 +122,16 @@ impl Java {
 }
 
 /// Finds the Aeron jar in the local Maven repository, into which `mvn` downloads it if it is
-/// missing. Fails if Java is not installed.
+/// missing. Fails without a Java that runs it.
 pub(crate) fn find_jar(version: &str) -> Result<PathBuf, String> {
     output_of("java", &["-version"])?;
-    output_of("javac", &["-version"])?;
+    let compiler = output_of("javac", &["--version"])?;
+    let major = compiler.split([' ', '.', '\n']).nth(1).and_then(|it| it.parse::<u32>().ok());
+    if major.is_some_and(|it| it >= 25) {
+        return Err(format!(
+            "Aeron {VERSION} does not start on Java 25: put Java 17 first in PATH"
+        ));
+    }
     let home = std::env::var("HOME").map_err(|_| "HOME is not set".to_string())?;
     let jar = PathBuf::from(home)
         .join(format!(".m2/repository/io/aeron/aeron-all/{version}/aeron-all-{version}.jar"));
