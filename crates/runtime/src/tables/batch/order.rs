@@ -6,12 +6,17 @@ use std::collections::binary_heap::PeekMut;
 use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 
-use super::{Batch, Entry};
+use smallvec::SmallVec;
+
+use super::{Batch, Entry, SAVED, decode};
 
 /// Once ranges are read, at most this many entries wait to be sorted.
 const TAIL_MAX: u32 = if cfg!(test) { 16 } else { 1 << 13 };
 /// One range merges about this many entries. Longer runs stay apart.
 const MERGED_MAX: usize = if cfg!(test) { 256 } else { 1 << 17 };
+
+/// So many sorted entries are read together, because each misses the cache.
+const READ_AHEAD: usize = 32;
 
 /// The numbers of consecutive entries, in the order of their keys and then of their arrival.
 type Run = Arc<Vec<u32>>;
@@ -31,8 +36,8 @@ pub(super) struct Runs {
 
 /// The last entry of each key, in order.
 pub struct Sorted<'a> {
-    batch: &'a Batch,
-    numbers: Vec<u32>,
+    bytes: &'a [u8],
+    starts: Vec<u64>,
 }
 
 /// What a range has yet to read of one run. The greatest is read next.
@@ -99,11 +104,13 @@ impl Batch {
     /// Takes no lock, so the thread of a flush does not hold up that of the service.
     #[must_use]
     pub fn sorted(&self) -> Sorted<'_> {
-        let mut numbers = Vec::with_capacity(self.slots.len());
+        let mut starts = Vec::with_capacity(self.slots.len());
         self.sort_into(0..self.slots.len() as u32, &mut |equal| {
-            numbers.extend(equal.last().map(|it| it.1))
+            starts.extend(equal.last().map(|it| u64::from(it.1)))
         });
-        Sorted { batch: self, numbers }
+        // In a loop of its own, the cache misses overlap.
+        starts.iter_mut().for_each(|it| *it = self.slots[*it as usize] & !SAVED);
+        Sorted { bytes: &self.bytes, starts }
     }
 
     /// The last entry of each key in a range, from its start or from its end.
@@ -202,8 +209,11 @@ impl Batch {
 
 impl<'a> Sorted<'a> {
     /// The entries.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Entry<'a>> {
-        self.numbers.iter().map(|it| self.batch.entry(*it))
+    pub fn iter(&self) -> impl Iterator<Item = Entry<'a>> {
+        self.starts.chunks(READ_AHEAD).flat_map(|starts| {
+            let entries = starts.iter().map(|it| decode(&self.bytes[*it as usize..]));
+            entries.collect::<SmallVec<_, READ_AHEAD>>()
+        })
     }
 }
 
