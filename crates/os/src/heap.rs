@@ -1,4 +1,4 @@
-//! Gives free pages of the heap back to the system after a burst of streams.
+//! Gives free pages of the heap back to the system: after a burst of streams, and those of buffers.
 //!
 //! Each stream has a mapped log, and some state on the heap. The allocator of glibc keeps the pages
 //! of that state as long as any later allocation is in use. So a process would stay as large as it
@@ -52,6 +52,16 @@ impl Trimmer {
             self.second_trim_at = None;
         }
         jobs.recv().ok()
+    }
+}
+
+/// Keeps the buffers of tables out of the heap. The allocator of glibc would put ever larger blocks
+/// there, and keep the holes that they leave as they grow and go.
+pub(crate) fn map_large_blocks() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    for (option, bytes) in [(libc::M_MMAP_THRESHOLD, 2 << 20), (libc::M_TRIM_THRESHOLD, 8 << 20)] {
+        // SAFETY: the function has no preconditions, and takes the lock of the allocator.
+        unsafe { libc::mallopt(option, bytes) };
     }
 }
 

@@ -54,6 +54,7 @@ struct LsmVersion {
 
 impl LsmEngine {
     pub(crate) fn new(folders: Folders, cache_bytes: u64) -> Self {
+        crate::heap::map_large_blocks();
         let caches = Arc::new(Caches {
             blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes / 2)),
             descriptors: Arc::new(DescriptorTable::new(OpenFiles::shares().tables)),
