@@ -300,8 +300,11 @@ impl Retention {
         let in_nanos = |time: i64| Nanos(time.saturating_mul(consensus.time_unit.in_nanos()));
         let snapshots = followers.iter().copied().chain([own]).filter_map(|it| it.newest.as_ref());
         let result_by_all = core.status().snapshots().result.cloned();
-        let Nanos(replay_max) = self.config.default_replay_time.0;
-        let busy = member.services.upkeep.map(|it| Nanos::from_millis(it.busy_ms));
+        let is_replay_long = member.services.upkeep.is_some_and(|it| {
+            schedule::is_replay_long(it.busy_ms, it.memory_bytes, self.config.default_replay_time.0)
+        });
+        let is_wanted = member.facts.is_snapshot_wanted && self.config.keep > 0
+            || self.takes_defaults && is_replay_long;
         let leader_state = LeaderState {
             now: now.mono,
             log_time: in_nanos(core.status().log_time(now)),
@@ -314,8 +317,7 @@ impl Retention {
                 && core.status().module_state == ModuleState::Active
                 && now.mono >= member.facts.next_snapshot_at,
             is_requested,
-            replay_time: busy.filter(|it| self.takes_defaults && (1..=it.0).contains(&replay_max)),
-            needs_room: member.facts.is_snapshot_wanted && self.config.keep > 0,
+            is_wanted,
             request_position: core.status().snapshots().follower_position,
             result_by_all: result_by_all.as_ref(),
         };

@@ -32,10 +32,17 @@ const FAILURE_PAUSE: Nanos = Nanos::from_secs(5);
 /// after an outage, and clients that have waited through it must not wait for the snapshot too.
 const ELECTION_PAUSE: Nanos = Nanos::from_secs(2);
 
-/// A replay may take this multiple of the time of a snapshot, whose load takes long then too.
-const REPLAY_MULTIPLE: i64 = 4;
 /// After this time the reports of the members show what a snapshot has changed.
 const WANTED_PAUSE: Nanos = Nanos::from_millis(500);
+
+/// A snapshot writes the tables in memory, and a start loads them. So for each so many bytes of
+/// them, a replay may take a millisecond before a snapshot is worth its cost.
+const BYTES_PER_REPLAY_MS: i64 = 25_000;
+
+/// Whether a replay since the last snapshot would take longer than `limit`, unless that is 0.
+pub(super) fn is_replay_long(busy_ms: i64, memory_bytes: i64, limit: Nanos) -> bool {
+    limit > Nanos(0) && busy_ms > limit.as_millis().max(memory_bytes / BYTES_PER_REPLAY_MS)
+}
 
 /// What the leader knows now.
 pub(super) struct LeaderState<'a> {
@@ -53,10 +60,8 @@ pub(super) struct LeaderState<'a> {
     pub(super) accepts_requests: bool,
     /// Whether an operator waits for a snapshot by a follower.
     pub(super) is_requested: bool,
-    /// How long a replay since the last snapshot would take, once that is too long.
-    pub(super) replay_time: Option<Nanos>,
-    /// Whether a member needs the room that the older snapshots keep.
-    pub(super) needs_room: bool,
+    /// Whether a replay would take too long, or a member needs the room that older snapshots keep.
+    pub(super) is_wanted: bool,
     /// Log position just after the last snapshot request to a follower; `None` until that request
     /// is in the log.
     pub(super) request_position: Option<Position>,
@@ -114,8 +119,8 @@ pub(super) struct Schedule {
     /// Cluster time from which the interval counts, unless a snapshot is newer.
     interval_start: Option<Nanos>,
     paused_until: Nanos,
-    /// When the last attempt has begun, and when it has ended.
-    last_attempt: [Nanos; 2],
+    /// When the last attempt has ended.
+    ended_at: Nanos,
     /// When this leader's first step was.
     began_at: Option<Nanos>,
     /// Whether the present or last attempt was begun for an operator.
@@ -172,16 +177,13 @@ impl Schedule {
         let is_long = config.log_length > 0 && growth >= config.log_length;
         let is_too_early = state.now < *self.began_at.get_or_insert(state.now) + ELECTION_PAUSE
             && config.by == SnapshotBy::All;
-        let [began, ended] = self.last_attempt;
-        let is_slow =
-            state.replay_time.is_some_and(|it| it.0 >= REPLAY_MULTIPLE * (ended - began).0);
-        let is_wanted = (is_slow || state.needs_room) && state.now >= ended + WANTED_PAUSE;
+        let is_wanted = state.is_wanted && state.now >= self.ended_at + WANTED_PAUSE;
         let is_due =
             (is_old || is_long || is_wanted) && state.now >= self.paused_until && !is_too_early;
         if !state.accepts_requests || !(is_due || state.is_requested) {
             return None;
         }
-        (self.due_position, self.last_attempt) = (state.own.applied, [state.now; 2]);
+        self.due_position = state.own.applied;
         self.failed.clear();
         self.is_for_operator = state.is_requested;
         if state.is_requested || config.by == SnapshotBy::Follower {
@@ -274,7 +276,7 @@ impl Schedule {
     /// serve clients even if each snapshot takes longer than the interval.
     fn end(&mut self, taken: Option<Position>, state: &LeaderState<'_>) -> Decision {
         (self.phase, self.interval_start) = (Phase::Idle, Some(state.log_time));
-        self.last_attempt[1] = state.now;
+        self.ended_at = state.now;
         match taken {
             Some(position) => self.due_position = position,
             None => self.paused_until = state.now + FAILURE_PAUSE,
@@ -324,8 +326,7 @@ mod tests {
                 quorum: self.member_count / 2 + 1,
                 accepts_requests: true,
                 is_requested: false,
-                replay_time: None,
-                needs_room: false,
+                is_wanted: false,
                 request_position: Some(Position(1_000)),
                 result_by_all: None,
             };
@@ -385,6 +386,15 @@ mod tests {
                 Some(Decision::AskFollower(MemberId(1)))
             );
         }
+    }
+
+    #[test]
+    fn a_replay_may_take_longer_only_with_large_tables_in_memory() {
+        let limit = Nanos::from_secs(10);
+        assert!(is_replay_long(10_001, 0, limit) && !is_replay_long(10_000, 0, limit));
+        assert!(is_replay_long(41_000, 1_000_000_000, limit));
+        assert!(!is_replay_long(39_000, 1_000_000_000, limit));
+        assert!(!is_replay_long(i64::MAX, 0, Nanos(0)));
     }
 
     #[test]
