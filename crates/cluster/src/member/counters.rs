@@ -31,8 +31,8 @@ pub enum Gauge {
     SnapshotsExceeded,
     ElectionCount,
     LeadershipTermId,
-    SnapshotResult,
     StartPosition,
+    SnapshotResult,
 }
 
 impl Gauge {
@@ -53,8 +53,8 @@ impl Gauge {
         Self::SnapshotsExceeded,
         Self::ElectionCount,
         Self::LeadershipTermId,
-        Self::SnapshotResult,
         Self::StartPosition,
+        Self::SnapshotResult,
     ];
 
     /// Type id of the counter. All but the last two exist in Aeron too.
