@@ -24,6 +24,9 @@ use crate::state::disk::build::{Build, no_room};
 const SLICE_SHARE: usize = 2048;
 /// A rehearsal converts a table at once that has at most this share of that room.
 const SMALL_SHARE: usize = 64;
+/// However busy the disk is, the builds cover this multiple of what the commands change. So they
+/// overtake any rate of new rows.
+const CHANGE_MULTIPLE: usize = 8;
 const BUSY_PAUSE: Nanos = Nanos::from_millis(1);
 
 pub(super) struct Preparation {
@@ -32,6 +35,8 @@ pub(super) struct Preparation {
     pub(super) builds: Builds,
     /// Set if the disk of a member has no room for it.
     pub(super) refusal: Option<String>,
+    /// What the next slice has to cover for the changes since the last one.
+    owed_bytes: usize,
 }
 
 impl Runner {
@@ -59,8 +64,8 @@ impl Runner {
                     ));
                 }
             }
-            self.preparation =
-                (!builds.is_empty()).then_some(Preparation { position, builds, refusal: None });
+            let preparation = Preparation { position, builds, refusal: None, owed_bytes: 0 };
+            self.preparation = Some(preparation).filter(|it| !it.builds.is_empty());
         }
         self.advance_builds(0);
         self.progress() % PREPARED == 0
@@ -83,11 +88,15 @@ impl Runner {
     /// One slice.
     #[cold]
     pub(super) fn continue_preparation(&mut self, now: Nanos) -> Work {
-        let Some(store) = self.disk.store.clone() else { return Work::NONE };
-        let is_busy = store.is_busy();
-        self.set_running(self.preparation.as_ref().map(|it| it.position));
-        let has_advanced =
-            self.advance_builds(if is_busy { 0 } else { store.buffer_bytes / SLICE_SHARE + 1 });
+        let (Some(store), Some(preparation)) = (&self.disk.store, &mut self.preparation) else {
+            return Work::NONE;
+        };
+        let (slice, position) = (store.buffer_bytes / SLICE_SHARE + 1, preparation.position);
+        let is_busy = store.is_busy() && preparation.owed_bytes < slice;
+        let bytes =
+            if is_busy { 0 } else { std::mem::take(&mut preparation.owed_bytes).max(slice) };
+        self.set_running(Some(position));
+        let has_advanced = self.advance_builds(bytes);
         self.set_running(None);
         let work = Work::done(has_advanced.into());
         if is_busy { work.due(now + BUSY_PAUSE) } else { work }
@@ -116,11 +125,8 @@ impl Runner {
                 store.retire(build.restart());
                 Batch::new(false)
             });
-            // So a build overtakes any rate of new rows.
-            let own = match bytes > 0 && !build.is_complete() {
-                true => std::mem::take(&mut bytes) + 4 * earlier.size(),
-                false => 0,
-            };
+            preparation.owed_bytes += CHANGE_MULTIPLE * earlier.size();
+            let own = if build.is_complete() { 0 } else { std::mem::take(&mut bytes) };
             has_advanced |= own > 0;
             let advance = || build.advance(table.maps(), &earlier, own).err();
             // Only a failed read unwinds, and the container sees that damage.

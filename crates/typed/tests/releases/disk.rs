@@ -7,7 +7,7 @@ use cluster_service::ClusteredService as _;
 use cluster_service::snapshot::PendingSnapshot;
 use runtime::random::Rng;
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{Limit, Signal};
+use wire::cluster::rules::{Limit, PREPARED, Signal};
 
 use crate::member::{Member, program};
 use crate::typed::{
@@ -335,6 +335,20 @@ fn an_index_under_construction_follows_all_changes_and_is_no_part_of_the_state()
         assert_eq!((member.managed().rules(), rows_of(&member)), (3, model[0].clone()));
         member.start(program::<OnDisk<3, 2>>, snapshot.as_ref(), &[]).unwrap();
     }
+}
+
+#[test]
+fn a_build_overtakes_the_writers_although_no_flush_ends() {
+    let mut member = Member::new(program::<OnDisk<3, 2>>, 9);
+    member.switch(2).unwrap();
+    fill(&mut member, 300);
+    member.signal(Signal::Rehearse(3));
+    assert_eq!(member.release_state().preparation, 1);
+    for key in 300..450 {
+        send(&mut member, None, &[Change::Insert(key, (0, None))]);
+        member.do_background_work(runtime::Now::default());
+    }
+    assert_eq!(member.release_state().preparation, PREPARED);
 }
 
 #[test]
