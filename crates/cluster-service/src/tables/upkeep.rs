@@ -1,7 +1,7 @@
 //! [`Upkeep`]: measures the room of this member, and tells its module what the tables need
 //! (docs/internals/room.md).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use runtime::files::Files;
 use runtime::snapshot_files::{Shelf, Task};
 use runtime::{Nanos, Work};
 use wire::cluster::feed::encoded;
-use wire::cluster::rules::{Limit, UpkeepReport};
+use wire::cluster::rules::{Limit, SPARE_MIN, UpkeepReport};
 
 use crate::host::Host;
 use crate::interface::managed::Usage;
@@ -122,8 +122,8 @@ impl Upkeep {
         self.memory_peak = self.memory_peak.max(usage.memory_bytes);
         let (store, mut files, mut is_due) = (host.store.clone(), BTreeSet::new(), false);
         let backlog = store.as_ref().and_then(|it| it.backlog()).map(|it| it.1);
-        let for_snapshots =
-            self.snapshots.reserve(usage.memory_bytes, host.snapshot_requests, kept);
+        self.snapshots.observe(usage.memory_bytes, host.snapshot_requests, kept);
+        let for_snapshots = self.snapshots.reserve(usage.memory_bytes, kept);
         let mut reserved = for_snapshots + backlog.unwrap_or(0) as u64;
         host.for_each_disk_map(&mut |map| {
             is_due |= store.as_ref().is_some_and(|it| it.is_due(map));
@@ -133,6 +133,8 @@ impl Upkeep {
         // What outlasts all those snapshots is kept for another reason.
         let spare =
             shelf.files().filter(|it| self.requests_since_change <= kept && !files.contains(it));
+        let spare =
+            spare.map(|it| it.length).sum::<u64>() + self.snapshots.spare(usage.memory_bytes, kept);
         let [disk_ceiling, memory_ceiling] =
             usage.ceilings.map(|it| it.unwrap_or(Limit::VALUE_MAX) as i64);
         let quiet_bytes = QUIET_RATE * (now - since).as_millis().cast_unsigned() / 1_000;
@@ -145,7 +147,7 @@ impl Upkeep {
             free_bytes: Limit::VALUE_MAX as i64,
             reserved_bytes: reserved as i64,
             file_bytes: files.iter().map(|it| it.length as i64).sum(),
-            spare_bytes: spare.map(|it| it.length as i64).sum(),
+            spare_bytes: spare as i64,
             busy_ms: host.busy_time.as_millis(),
             is_compaction_due: is_due && backlog.is_none(),
             is_quiet: usage.metered.saturating_sub(metered) <= quiet_bytes,
@@ -157,20 +159,30 @@ impl Upkeep {
 /// What the tables in memory had at the member's last snapshots.
 #[derive(Default)]
 struct Snapshots {
-    /// The newest first.
-    bytes: [u64; KEPT_SNAPSHOTS],
+    /// The newest first. Those from before the start of the process are missing.
+    bytes: VecDeque<u64>,
     requests: Option<usize>,
 }
 
 impl Snapshots {
-    /// Each later snapshot has the `bytes` of the tables in memory, and is written before the
-    /// oldest one goes. Those from before the start of the process count as equal to the state.
-    fn reserve(&mut self, bytes: u64, requests: usize, kept: usize) -> u64 {
-        let known = self.requests.replace(requests);
-        let new = known.map_or(kept, |it| requests.saturating_sub(it)).min(KEPT_SNAPSHOTS);
-        self.bytes.rotate_right(new);
-        self.bytes[..new].fill(bytes);
-        bytes + self.bytes.iter().map(|it| bytes.saturating_sub(*it)).sum::<u64>()
+    /// `bytes` is what the tables in memory have now, here and below.
+    fn observe(&mut self, bytes: u64, requests: usize, kept: usize) {
+        let known = self.requests.replace(requests).unwrap_or(requests);
+        (known..requests).for_each(|_| self.bytes.push_front(bytes));
+        self.bytes.truncate(kept.max(KEPT_SNAPSHOTS));
+    }
+
+    /// What later snapshots add. Each is written before the oldest one goes.
+    fn reserve(&self, bytes: u64, kept: usize) -> u64 {
+        let size = |age| self.bytes.get(age).copied().or_else(|| (age < kept).then_some(bytes));
+        let added = (0..KEPT_SNAPSHOTS).map(|age| bytes.saturating_sub(size(age).unwrap_or(0)));
+        bytes + added.sum::<u64>()
+    }
+
+    /// What later snapshots free. Those of unknown size are worth replacing on a full disk.
+    fn spare(&self, bytes: u64, kept: usize) -> u64 {
+        let unknown = if self.bytes.len() < kept { SPARE_MIN.cast_unsigned() } else { 0 };
+        unknown + self.bytes.iter().take(kept).map(|it| it.saturating_sub(bytes)).sum::<u64>()
     }
 }
 
@@ -199,8 +211,22 @@ mod tests {
     #[test]
     fn room_is_kept_for_each_snapshot_that_is_still_to_hold_the_state() {
         let mut snapshots = Snapshots::default();
-        let reserves = [(100, 0), (100, 1), (100, 5), (150, 5), (50, 5)]
-            .map(|(bytes, requests)| snapshots.reserve(bytes, requests, 0));
+        let reserves =
+            [(100, 0), (100, 1), (100, 5), (150, 5), (50, 5)].map(|(bytes, requests)| {
+                snapshots.observe(bytes, requests, 0);
+                snapshots.reserve(bytes, 0)
+            });
         assert_eq!(reserves, [400, 300, 100, 300, 50]);
+    }
+
+    #[test]
+    fn snapshots_have_spare_bytes_until_all_are_from_after_the_start_and_the_removals() {
+        let mut snapshots = Snapshots::default();
+        let steps = [(100, 7), (100, 10), (100, 11), (40, 11), (40, 12), (40, 15)];
+        let spares = steps.map(|(bytes, requests)| {
+            snapshots.observe(bytes, requests, 4);
+            snapshots.spare(bytes, 4).cast_signed()
+        });
+        assert_eq!(spares, [SPARE_MIN, SPARE_MIN, 0, 240, 180, 0]);
     }
 }

@@ -35,6 +35,8 @@ const FORMAT_BIT: u32 = 1 << 31;
 pub const REFUSAL_LENGTH_MAX: usize = 1000;
 /// See [`ReleaseReport::preparation`].
 pub const PREPARED: i32 = 1001;
+/// Fewer [`UpkeepReport::spare_bytes`] are not worth a snapshot.
+pub const SPARE_MIN: i64 = 4 << 20;
 /// The highest byte of the id of a signal, less its kind.
 const SIGNAL: u8 = 0xC8;
 /// Fills the byte above a part of a secret, so that few ids of other timers look like one.
@@ -112,7 +114,7 @@ messages! {
             reserved_bytes: i64,
             /// The length of the present files.
             file_bytes: i64,
-            /// The length of the files that only snapshots keep.
+            /// What later snapshots free: files that only older ones keep, and their removed rows.
             spare_bytes: i64,
             /// How long the service has executed events since the last request for a snapshot.
             busy_ms: i64,

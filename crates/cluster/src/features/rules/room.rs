@@ -1,16 +1,14 @@
 //! Decides which ceilings the leader logs, so that no voter runs out of disk or memory
 //! (docs/internals/room.md). Does no I/O.
 
-use wire::cluster::rules::{Limit, RoomReport, Signal, UpkeepReport};
+use wire::cluster::rules::{Limit, RoomReport, SPARE_MIN, Signal, UpkeepReport};
 
 const NO_CEILING: i64 = Limit::VALUE_MAX as i64;
 /// With this much room on the disk, and four times the present files, there is no ceiling.
 const AMPLE_DISK: i64 = 4 << 30;
 /// A ceiling moves by at least this much, unless it stops the growth.
 const CHANGE_MIN: i64 = 1 << 20;
-/// Less than this is not worth snapshots.
-const SPARE_MIN: i64 = 4 << 20;
-/// With any room, snapshots free old files that have this much, and four times the present ones.
+/// With any room, snapshots free old ones that keep this much, and four times the present state.
 const SPARE_MAX: i64 = 256 << 20;
 
 /// What a member knows about the disk of its log.
@@ -38,13 +36,14 @@ pub(super) fn own_room(own: &UpkeepReport, log: LogDisk) -> RoomReport {
     };
     let spare = own.spare_bytes + log.spare_bytes;
     let is_short = is_watched && room.min(log.free_bytes - floor) < spare && spare >= SPARE_MIN;
+    let is_wasteful = own.spare_bytes > SPARE_MAX.max(4 * (own.file_bytes + own.memory_bytes));
     RoomReport {
         disk_ceiling,
         memory_ceiling: own.wanted_memory_ceiling,
         log_bytes: if is_watched { log.free_bytes - log.threshold } else { NO_CEILING },
         member_id: -1,
         cluster_id: -1,
-        wants_snapshot: is_short || own.spare_bytes > SPARE_MAX.max(4 * own.file_bytes),
+        wants_snapshot: is_short || is_wasteful,
         can_compact: own.free_bytes > log.threshold / 2 * 3 + own.file_bytes / 128,
     }
 }
