@@ -97,7 +97,7 @@ impl Tree {
         weight: u64,
         flushed: &mut Flushed,
     ) -> io::Result<bool> {
-        let older = self.find((key, Filter::get_hash(key)), 0, SeqNo::MAX)?;
+        let older = self.find((key, Filter::get_hash(key)), 0, |_| SeqNo::MAX)?;
         let Some((at, older)) = older.filter(|(_, it)| is_by_row || !it.is_tombstone()) else {
             return Ok(false);
         };

@@ -27,14 +27,16 @@ use tempfile::TempDir;
 
 use crate::files::OsFiles;
 use crate::process::OpenFiles;
-use file::{Caches, Home, to_io};
-use recent::{Coverage, RecentKeys};
+use file::{Caches, File, Home, to_io};
+use recent::{Candidates, Coverage, RecentKeys};
 use tree::Tree;
 
-/// One of so many keys of a batch shows whether they rise.
+/// One of so many keys of a batch shows how many files their look-ups have asked.
 const SAMPLE_STEP: usize = 64;
 /// The files of one tree may fill this share of the [`RecentKeys`] at once.
 const FIRST_SHARE: usize = 3;
+/// To ask the filter of a file takes as long as to read this many of its keys.
+const KEYS_PER_LOOK_UP: usize = 3;
 
 pub(crate) struct LsmEngine {
     folders: Folders,
@@ -47,9 +49,16 @@ pub(crate) struct LsmEngine {
 struct LsmVersion {
     tree: Arc<Tree>,
     manifest: Manifest,
-    /// `None` until keys come out of order. Rising keys lie beyond all files, and need no filter.
-    coverage: Option<Coverage>,
+    coverage: Cover,
     recent: Arc<Mutex<RecentKeys>>,
+}
+
+#[derive(Clone)]
+enum Cover {
+    /// Instead of the look-ups so far, so many keys could have been read into the [`RecentKeys`].
+    /// Rising keys lie beyond all files, and need no filter.
+    Lacking(usize),
+    By(Coverage),
 }
 
 impl LsmEngine {
@@ -80,45 +89,56 @@ impl Engine for LsmEngine {
             warm_bytes += if warm_bytes < self.cache_bytes { file.warm_filters()? } else { 0 };
         }
         let (tree, recent) = (Arc::new(tree), Arc::clone(&self.recent));
-        Ok(Arc::new(LsmVersion { tree, manifest, coverage: None, recent }))
+        Ok(Arc::new(LsmVersion { tree, manifest, coverage: Cover::Lacking(0), recent }))
     }
 }
 
 impl LsmVersion {
     /// The coverage of the version that has this batch too.
-    fn cover(&self, batch: &Sorted<'_>) -> lsm_tree::Result<Option<Coverage>> {
+    fn cover(&self, batch: &Sorted<'_>) -> lsm_tree::Result<Cover> {
         let keys = || batch.iter().map(|(key, _)| key);
-        let is_out_of_order = || {
-            let (inside, outside): (Vec<_>, Vec<_>) = keys()
-                .step_by(SAMPLE_STEP)
-                .partition(|key| self.tree.files_around(key, 0).next().is_some());
-            inside.len() > outside.len()
-        };
         let recent = &mut *self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         let mut coverage = match &self.coverage {
-            Some(coverage) => coverage.clone(),
-            None if self.tree.home.has_filters && is_out_of_order() => self.cover_files(recent)?,
-            None => return Ok(None),
+            Cover::By(coverage) => coverage.clone(),
+            Cover::Lacking(_) if !self.tree.home.has_filters => return Ok(Cover::Lacking(0)),
+            Cover::Lacking(lost) => {
+                let sample = || keys().step_by(SAMPLE_STEP);
+                let asked = sample().flat_map(|it| self.tree.files_around(it, 0)).count();
+                let is_rising = 2 * asked < sample().count();
+                let lost =
+                    if is_rising { 0 } else { lost + asked * SAMPLE_STEP * KEYS_PER_LOOK_UP };
+                let (runs, key_count) = self.newest_runs(recent.capacity() / FIRST_SHARE);
+                // So a short replay ends before that reading takes processor time from it.
+                if lost <= key_count {
+                    return Ok(Cover::Lacking(lost));
+                }
+                self.cover_runs(recent, runs)?
+            }
         };
-        let hashes: Vec<_> = keys().map(Filter::get_hash).collect();
-        recent.add(&mut coverage, &hashes, self.tree.batches + 1);
-        Ok(Some(coverage))
+        let (hashes, batch): (Vec<_>, _) =
+            (keys().map(Filter::get_hash).collect(), self.tree.batches);
+        recent.add(&mut coverage, &hashes, batch..batch + 1);
+        Ok(Cover::By(coverage))
     }
 
-    /// Reads the keys of the newest runs, so that a restarted member is as fast as the others.
-    fn cover_files(&self, recent: &mut RecentKeys) -> lsm_tree::Result<Coverage> {
-        let counts = self.tree.runs.iter().scan(0, |sum, run| {
+    /// How many of the newest runs have at most so many keys together, and how many they have.
+    fn newest_runs(&self, keys_max: usize) -> (usize, usize) {
+        let sums = self.tree.runs.iter().scan(0, |sum, run| {
             *sum += run.iter().map(|it| it.table.metadata.item_count as usize).sum::<usize>();
             Some(*sum)
         });
-        let fitting = counts.take_while(|it| *it <= recent.capacity() / FIRST_SHARE).count();
-        let (newer, older) = self.tree.runs.split_at(fitting);
+        (1..).zip(sums.take_while(|it| *it <= keys_max)).last().unwrap_or_default()
+    }
+
+    /// Reads the keys of the newest runs, so that a restarted member is as fast as the others.
+    fn cover_runs(&self, recent: &mut RecentKeys, count: usize) -> lsm_tree::Result<Coverage> {
+        let (newer, older) = self.tree.runs.split_at(count);
         let ends = older.iter().flatten().map(|it| it.table.get_highest_seqno() + 1);
         let mut coverage = Coverage::new(ends.max().unwrap_or(0));
         for file in newer.iter().flatten() {
             let hashes = file.table.scan()?.map(|item| Ok(Filter::get_hash(&item?.key.user_key)));
             let hashes: Vec<_> = hashes.collect::<lsm_tree::Result<_>>()?;
-            recent.add(&mut coverage, &hashes, self.tree.batches);
+            recent.add(&mut coverage, &hashes, 0..self.tree.batches);
         }
         Ok(coverage)
     }
@@ -127,8 +147,17 @@ impl LsmVersion {
 impl Version for LsmVersion {
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         let hash = Filter::get_hash(key);
-        let end = self.coverage.as_ref().map_or(SeqNo::MAX, |it| it.absent_from(hash));
-        let entry = if end == 0 { None } else { self.tree.find((key, hash), 0, end)? };
+        let candidates = match &self.coverage {
+            Cover::By(coverage) => Some(coverage.candidates(hash)),
+            Cover::Lacking(_) => None,
+        };
+        if candidates.as_ref().is_some_and(Candidates::is_empty) {
+            return Ok(None);
+        }
+        let end = |file: &File| {
+            candidates.as_ref().map_or(SeqNo::MAX, |it| it.end(file.table.get_highest_seqno()))
+        };
+        let entry = self.tree.find((key, hash), 0, end)?;
         Ok(entry.filter(|(_, it)| !it.is_tombstone()).map(|(_, it)| Bytes::from(&*it.value)))
     }
 

@@ -4,6 +4,7 @@
 //! filters here are for all trees together, take one miss each, and are only in memory.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
@@ -12,17 +13,21 @@ use lsm_tree::SeqNo;
 
 /// When the newest filter is full, it replaces the oldest.
 const FILTERS_MAX: usize = 4;
-/// With these, a full filter mistakes about one key in a hundred.
-const KEYS_PER_WORD: usize = 5;
-const BITS_PER_KEY: u32 = 5;
+/// With these, a full filter mistakes about one key in 300.
+const KEYS_PER_LINE: usize = 40;
 
-/// All bits of a key are in one word. The hand-over of a version orders their writes and reads.
-struct Filter(Box<[AtomicU64]>);
+/// The hand-over of a version orders the writes and reads.
+struct Filter(Box<[Line]>);
+
+/// A key has one bit in each word of one cache line.
+#[derive(Default)]
+#[repr(align(64))]
+struct Line([AtomicU64; 8]);
 
 /// The filters of an engine.
 pub(super) struct RecentKeys {
     filters: VecDeque<Arc<Filter>>,
-    word_count: usize,
+    line_count: usize,
     /// How many more keys the newest takes.
     room: usize,
 }
@@ -32,47 +37,59 @@ pub(super) struct RecentKeys {
 pub(super) struct Coverage {
     /// They have the keys of all batches from this one on.
     first_batch: SeqNo,
-    /// Each has keys only of batches below its number.
-    filters: Vec<(Weak<Filter>, SeqNo)>,
+    /// Each has keys only of these batches.
+    filters: Vec<(Weak<Filter>, Range<SeqNo>)>,
+}
+
+/// The batches that may have a key: all before `first_batch`, and some later ones.
+pub(super) struct Candidates {
+    first_batch: SeqNo,
+    later: Option<Range<SeqNo>>,
 }
 
 impl Filter {
-    fn place(&self, hash: u64) -> (&AtomicU64, u64) {
-        let bits = (0..BITS_PER_KEY).fold(0, |bits, it| bits | 1 << (hash >> (6 * it) & 63));
-        (&self.0[((u128::from(hash) * self.0.len() as u128) >> 64) as usize], bits)
+    fn bits(&self, hash: u64) -> impl Iterator<Item = (&AtomicU64, u64)> {
+        let place = u128::from(hash) * self.0.len() as u128;
+        // The low half of the product says nothing about the line.
+        let words = self.0[(place >> 64) as usize].0.iter().zip(0..);
+        words.map(move |(word, number)| (word, 1 << (place as u64 >> (58 - 6 * number) & 63)))
     }
 
     fn may_have(&self, hash: u64) -> bool {
-        let (word, bits) = self.place(hash);
-        word.load(Relaxed) & bits == bits
+        self.bits(hash).fold(0, |lacking, (word, bit)| lacking | bit & !word.load(Relaxed)) == 0
     }
 }
 
 impl RecentKeys {
     /// Takes the memory only as keys come.
     pub(super) fn new(bytes: usize) -> Self {
-        Self { filters: VecDeque::new(), word_count: (bytes / FILTERS_MAX / 8).max(1), room: 0 }
+        Self {
+            filters: VecDeque::new(),
+            line_count: (bytes / FILTERS_MAX / size_of::<Line>()).max(1),
+            room: 0,
+        }
     }
 
     /// How many keys it can hold.
     pub(super) const fn capacity(&self) -> usize {
-        FILTERS_MAX * self.word_count * KEYS_PER_WORD
+        FILTERS_MAX * self.line_count * KEYS_PER_LINE
     }
 
-    /// Adds keys of batches below `end`, which never falls for one coverage.
-    pub(super) fn add(&mut self, coverage: &mut Coverage, mut hashes: &[u64], end: SeqNo) {
+    /// Adds keys of these batches, whose end never falls for one coverage.
+    pub(super) fn add(&mut self, coverage: &mut Coverage, mut hashes: &[u64], of: Range<SeqNo>) {
         while !hashes.is_empty() {
             if self.room == 0 {
                 self.filters.truncate(FILTERS_MAX - 1);
-                let words = (0..self.word_count).map(|_| AtomicU64::new(0));
-                self.filters.push_front(Arc::new(Filter(words.collect())));
-                self.room = self.word_count * KEYS_PER_WORD;
+                let lines = (0..self.line_count).map(|_| Line::default());
+                self.filters.push_front(Arc::new(Filter(lines.collect())));
+                self.room = self.line_count * KEYS_PER_LINE;
             }
             let (taken, rest) = hashes.split_at(self.room.min(hashes.len()));
-            for (word, bits) in taken.iter().map(|hash| self.filters[0].place(*hash)) {
-                word.store(word.load(Relaxed) | bits, Relaxed);
+            for hash in taken {
+                let bits = self.filters[0].bits(*hash);
+                bits.for_each(|(word, bit)| word.store(word.load(Relaxed) | bit, Relaxed));
             }
-            coverage.extend(Arc::downgrade(&self.filters[0]), end);
+            coverage.extend(Arc::downgrade(&self.filters[0]), of.clone());
             (hashes, self.room) = (rest, self.room - taken.len());
         }
     }
@@ -84,22 +101,38 @@ impl Coverage {
         Self { first_batch, filters: Vec::new() }
     }
 
-    /// The key is in no batch from the returned one on.
-    pub(super) fn absent_from(&self, hash: u64) -> SeqNo {
+    pub(super) fn candidates(&self, hash: u64) -> Candidates {
         // An upgrade waits for all earlier reads. So these come afterwards, and overlap.
         let alive: [_; FILTERS_MAX] = std::array::from_fn(|it| self.filters.get(it)?.0.upgrade());
         let may_have = |it: &Option<Arc<Filter>>| it.as_ref().is_none_or(|it| it.may_have(hash));
         let candidates = self.filters.iter().zip(&alive).filter(|(_, it)| may_have(it));
-        candidates.map(|((_, end), _)| *end).fold(self.first_batch, Ord::max)
+        let later = candidates.map(|((_, batches), _)| batches.clone()).reduce(hull);
+        Candidates { first_batch: self.first_batch, later }
     }
 
-    fn extend(&mut self, filter: Weak<Filter>, end: SeqNo) {
-        self.filters.pop_if(|(last, _)| last.ptr_eq(&filter));
+    fn extend(&mut self, filter: Weak<Filter>, batches: Range<SeqNo>) {
+        let earlier = self.filters.pop_if(|(last, _)| last.ptr_eq(&filter));
         if self.filters.len() == FILTERS_MAX {
-            self.first_batch = self.first_batch.max(self.filters.remove(0).1);
+            self.first_batch = self.first_batch.max(self.filters.remove(0).1.end);
         }
-        self.filters.push((filter, end));
+        self.filters.push((filter, earlier.into_iter().map(|it| it.1).fold(batches, hull)));
     }
+}
+
+impl Candidates {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.first_batch == 0 && self.later.is_none()
+    }
+
+    /// From which batch on a file with no batch after `last` does not have the key.
+    pub(super) fn end(&self, last: SeqNo) -> SeqNo {
+        let later = self.later.as_ref().filter(|it| it.start <= last);
+        later.map_or(0, |it| it.end).max(self.first_batch)
+    }
+}
+
+fn hull(one: Range<SeqNo>, other: Range<SeqNo>) -> Range<SeqNo> {
+    one.start.min(other.start)..one.end.max(other.end)
 }
 
 #[cfg(test)]
@@ -116,15 +149,16 @@ mod tests {
         let mut versions = Vec::new();
         for batch in 0..100 {
             let keys = hashes(if batch == 40 { 2 * recent.capacity() } else { 100 });
-            recent.add(&mut coverage, &keys, batch + 1);
-            recent.add(&mut of_other_tree, &hashes(100), batch + 1);
+            recent.add(&mut coverage, &keys, batch..batch + 1);
+            recent.add(&mut of_other_tree, &hashes(100), batch..batch + 1);
             versions.push((batch, keys, coverage.clone()));
             for (batch, keys, then) in &versions {
-                let end = |key| coverage.absent_from(key).min(then.absent_from(key));
-                assert!(keys.iter().all(|key| end(*key) > *batch));
+                let end = |key| [&coverage, then].map(|it| it.candidates(key).end(*batch));
+                assert!(keys.iter().all(|key| end(*key).iter().all(|end| end > batch)));
             }
         }
-        let mistaken = hashes(1_000).into_iter().filter(|it| coverage.absent_from(*it) > 85);
-        assert!(mistaken.count() < 60);
+        let is_mistaken = |key: &u64, last| coverage.candidates(*key).end(last) > 85;
+        assert!(hashes(1_000).iter().filter(|it| is_mistaken(it, 99)).count() < 25);
+        assert!(versions[99].1.iter().filter(|it| is_mistaken(it, 85)).count() < 5);
     }
 }

@@ -100,7 +100,7 @@ impl Tree {
     }
 
     fn has_row(&self, key: &[u8], first_run: usize) -> io::Result<bool> {
-        let entry = self.find((key, Filter::get_hash(key)), first_run, SeqNo::MAX)?;
+        let entry = self.find((key, Filter::get_hash(key)), first_run, |_| SeqNo::MAX)?;
         Ok(entry.is_some_and(|(_, it)| !it.is_tombstone()))
     }
 }

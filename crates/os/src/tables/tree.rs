@@ -68,17 +68,18 @@ impl Tree {
         })
     }
 
-    /// The newest entry for a key from the run `first` on. No batch from `end` on has the key.
+    /// The newest entry for a key from the run `first` on. `end` tells for a file from which
+    /// batch on it does not have the key.
     pub(super) fn find(
         &self,
         (key, hash): (&[u8], u64),
         first: usize,
-        end: SeqNo,
+        end: impl Fn(&File) -> SeqNo,
     ) -> io::Result<Option<(At, InternalValue)>> {
         for at in self.files_around(key, first) {
+            let file = &self.runs[at.run][at.index];
             // The library skips a file that has only later batches.
-            let entry = self.runs[at.run][at.index].table.get(key, end, hash).map_err(to_io)?;
-            if let Some(entry) = entry {
+            if let Some(entry) = file.table.get(key, end(file), hash).map_err(to_io)? {
                 return Ok(Some((at, entry)));
             }
         }
