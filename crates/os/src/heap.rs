@@ -57,6 +57,7 @@ impl Trimmer {
 
 /// Keeps the buffers of tables out of the heap. The allocator of glibc would put ever larger blocks
 /// there, and keep the holes that they leave as they grow and go.
+#[cfg(feature = "tables")]
 pub(crate) fn map_large_blocks() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     for (option, bytes) in [(libc::M_MMAP_THRESHOLD, 2 << 20), (libc::M_TRIM_THRESHOLD, 8 << 20)] {
