@@ -134,6 +134,8 @@ impl Scanner<'_> {
         // The writer stores the length of a block's first frame last. Until then it is 0 or -1.
         // Header checksums follow the block, but a power cut may keep them without it.
         let lacks_length = match header.frame_length {
+            // Its header is all that is stored, by one write.
+            0 if header.is_padding() => false,
             0 => header.is_at(self.inspector.recording.frame_location(position)),
             length => length == -1 && header.stream_id != -1,
         };

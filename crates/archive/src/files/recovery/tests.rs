@@ -340,6 +340,19 @@ fn a_recording_ends_before_a_block_whose_first_frame_has_no_length() {
     assert!(fixture.disk.read("3-0.rec")[before as usize..].iter().all(|&byte| byte == 0));
 }
 
+/// One changed bit turns each of these lengths into 0.
+#[test]
+fn a_padding_frame_without_a_length_is_a_hole() {
+    for length in [32, 4_096] {
+        let mut fixture = Fixture::new(0);
+        fixture.write_data(&[1; 100]).write_padding(length).write_data(&[2; 100]);
+        fixture.disk.write("3-0.rec", 160, &[0; 4]);
+        for ended_by in [EndedBy::Kill, EndedBy::PowerCut] {
+            assert_eq!(fixture.hole(ended_by), Some(160..160 + i64::from(length)));
+        }
+    }
+}
+
 #[test]
 fn a_damaged_header_before_valid_frames_is_reported_as_corruption() {
     let mut fixture = Fixture::new(0);
