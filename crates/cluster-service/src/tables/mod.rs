@@ -211,7 +211,10 @@ impl Tables {
         snapshots.loading.take_if(|_| cycle.host.is_running() && snapshots.kept.is_known());
         self.uses_shelf |= snapshots.instruct(&mut self.shelf, cycle.host, now);
         snapshots.lists.offer.take().into_iter().for_each(|it| self.run.adoption.on_offer(it));
-        self.run.adoption.poll(cycle.host, &self.shelf, &mut *self.flusher.queue);
+        // A snapshot under way lists the present files, so its maps have to go on naming these.
+        if snapshots.own.is_none() {
+            self.run.adoption.poll(cycle.host, &self.shelf, &mut *self.flusher.queue);
+        }
         let mut file_bytes = 0;
         cycle.host.for_each_disk_map(&mut |map| {
             let files = map.written().into_iter().flat_map(|it| &it.manifest().files);
