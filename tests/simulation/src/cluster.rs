@@ -252,6 +252,12 @@ pub fn run(seed: u64, bug: InjectedBug) -> Result<Outcome, Failure> {
 /// # Errors
 /// The first violated invariant.
 pub fn run_scenario(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Failure> {
+    // What an earlier run has left in thread-local variables would change this one.
+    let result = std::thread::scope(|it| it.spawn(|| run_on_this_thread(scenario, bug)).join());
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn run_on_this_thread(scenario: &Scenario, bug: InjectedBug) -> Result<Outcome, Failure> {
     let mut simulation = SimulationRun::new(scenario, bug)?;
     simulation.inject_faults()?;
     let has_lasting_faults = !scenario.lasting_events.is_empty() && !scenario.plan.is_hostile;
