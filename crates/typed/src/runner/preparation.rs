@@ -9,7 +9,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use cluster_service::disk::Store;
+use cluster_service::disk::{DiskMap, Store};
 use runtime::tables::Batch;
 use runtime::{Nanos, Work};
 use wire::cluster::rules::{DEFAULTS_FORMAT, PREPARED};
@@ -24,9 +24,11 @@ use crate::state::disk::build::{Build, no_room};
 const SLICE_SHARE: usize = 2048;
 /// A rehearsal converts a table at once that has at most this share of that room.
 const SMALL_SHARE: usize = 64;
-/// However busy the disk is, the builds cover this multiple of what the commands change. So they
-/// overtake any rate of new rows.
-const CHANGE_MULTIPLE: usize = 8;
+/// However busy the disk is, the builds cover at least the first multiple of the rows that commands
+/// change, and so overtake any rate of new rows. They cover up to the second one, as far as that
+/// adds at most so many slices to the wait of the next command.
+const CHANGE_MULTIPLES: [usize; 2] = [2, 8];
+const EXTRA_SLICES: usize = 64;
 const BUSY_PAUSE: Nanos = Nanos::from_millis(1);
 
 pub(super) struct Preparation {
@@ -91,7 +93,7 @@ impl Runner {
         let (Some(store), Some(preparation)) = (&self.disk.store, &mut self.preparation) else {
             return Work::NONE;
         };
-        let (slice, position) = (store.buffer_bytes / SLICE_SHARE + 1, preparation.position);
+        let (slice, position) = (slice_bytes(store), preparation.position);
         let is_busy = store.is_busy() && preparation.owed_bytes < slice;
         let bytes =
             if is_busy { 0 } else { std::mem::take(&mut preparation.owed_bytes).max(slice) };
@@ -125,7 +127,7 @@ impl Runner {
                 store.retire(build.restart());
                 Batch::new(false)
             });
-            preparation.owed_bytes += CHANGE_MULTIPLE * earlier.size();
+            preparation.owed_bytes += owed_bytes(store, &table.maps()[0], &earlier);
             let own = if build.is_complete() { 0 } else { std::mem::take(&mut bytes) };
             has_advanced |= own > 0;
             let advance = || build.advance(table.maps(), &earlier, own).err();
@@ -148,6 +150,18 @@ impl Runner {
             self.disk.retire(preparation);
         }
     }
+}
+
+const fn slice_bytes(store: &Store) -> usize {
+    store.buffer_bytes / SLICE_SHARE + 1
+}
+
+/// A new row has no earlier value, so all count with the mean length.
+fn owed_bytes(store: &Store, table: &DiskMap, earlier: &Batch) -> usize {
+    let (rows, bytes) = table.size();
+    let changed = earlier.arrivals().len() * bytes.div_ceil(rows.max(1)) as usize;
+    let [least, most] = CHANGE_MULTIPLES.map(|it| it * changed);
+    most.min(least + EXTRA_SLICES * slice_bytes(store))
 }
 
 /// The new maps together may take half of the room for buffers once more.

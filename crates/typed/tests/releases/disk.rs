@@ -338,17 +338,22 @@ fn an_index_under_construction_follows_all_changes_and_is_no_part_of_the_state()
 }
 
 #[test]
-fn a_build_overtakes_the_writers_although_no_flush_ends() {
-    let mut member = Member::new(program::<OnDisk<3, 2>>, 9);
-    member.switch(2).unwrap();
-    fill(&mut member, 300);
-    member.signal(Signal::Rehearse(3));
-    assert_eq!(member.release_state().preparation, 1);
-    for key in 300..450 {
-        send(&mut member, None, &[Change::Insert(key, (0, None))]);
-        member.do_background_work(runtime::Now::default());
+fn a_build_overtakes_the_writers_in_short_slices_although_no_flush_ends() {
+    for (length, rows_of_command) in [(1, 1), (1_000, 1), (40, 50)] {
+        let row = |key: i16| Change::Insert(key, (0, Some(format!("{key:length$}"))));
+        let mut member = Member::new(program::<OnDisk<3, 2>>, 9);
+        member.switch(2).unwrap();
+        assert_eq!(send(&mut member, None, &(0..300).map(row).collect::<Vec<_>>()), None);
+        member.signal(Signal::Rehearse(3));
+        let later: Vec<_> = (300..700).map(row).collect();
+        let progress = later.chunks(rows_of_command).map(|changes| {
+            assert_eq!(send(&mut member, None, changes), None);
+            member.do_background_work(runtime::Now::default());
+            member.release_state().preparation
+        });
+        let progress: Vec<_> = progress.collect();
+        assert!(progress[0] < 400 && progress.ends_with(&[PREPARED]), "{length}: {progress:?}");
     }
-    assert_eq!(member.release_state().preparation, PREPARED);
 }
 
 #[test]
