@@ -357,6 +357,17 @@ fn a_build_overtakes_the_writers_in_short_slices_although_no_flush_ends() {
 }
 
 #[test]
+fn an_index_with_a_part_of_the_entries_of_an_old_one_is_built_in_one_pass() {
+    let mut member = Member::new(program::<OnDisk<3, 1>>, 9);
+    member.switch(2).unwrap();
+    fill(&mut member, 300);
+    member.signal(Signal::Rehearse(3));
+    let step = || member.prepare().then(|| member.release_state().preparation);
+    let progress: Vec<_> = std::iter::from_fn(step).collect();
+    assert!(progress.len() > 10 && progress.is_sorted(), "{progress:?}");
+}
+
+#[test]
 fn a_new_build_checks_every_entry_of_an_index() {
     let mut member = Member::new(program::<OnDisk>, 9);
     let rows = (0..200).map(|key| Change::Insert(key, ((key == 100).into(), None)));

@@ -9,12 +9,13 @@ use cluster_service::disk::{Bytes, DiskMap, NoRoom};
 use cluster_service::managed::panic_text;
 use runtime::tables::Batch;
 
-use super::indexes::Entry;
+use super::indexes::{Entry, split_entry};
 use super::key::after;
 use crate::data::loss::Unfit;
 
-/// So many rows suggest which of the old indexes a new one is.
-const SAMPLE_ROWS: usize = 8;
+/// The first so many entries of each old map suggest which of the old indexes a new one is. A wrong
+/// guess costs a second pass over all rows.
+const SAMPLE_ROWS: usize = 32;
 
 /// The new types of a table.
 #[derive(Clone)]
@@ -100,9 +101,15 @@ impl Build {
         if rewrites {
             return;
         }
+        let first = |map: &DiskMap| map.range(DiskMap::everything()).take(SAMPLE_ROWS).collect();
+        let firsts: Vec<Vec<_>> = old.iter().map(first).collect();
+        let mut keys: Vec<_> = firsts[0].iter().map(|it| it.0.clone()).collect();
+        for (index, entries) in old.iter().zip(&firsts).skip(1) {
+            keys.extend(entries.iter().map(|it| split_entry(it.clone(), index.has_filters()).1));
+        }
         let mut sample = Vec::new();
-        for (key, row) in old[0].range(DiskMap::everything()).take(SAMPLE_ROWS) {
-            if self.derive((&key, &row)).is_ok() {
+        for key in keys {
+            if old[0].get(&key).is_some_and(|row| self.derive((&key, &row)).is_ok()) {
                 sample.append(&mut self.entries);
             }
         }
@@ -114,6 +121,7 @@ impl Build {
                 old[it].has_filters() == *is_unique
                     && !entries.is_empty()
                     && entries.iter().all(has)
+                    && firsts[it].iter().all(|(key, _)| entries.iter().any(|it| it.1 == *key))
             });
         }
     }
