@@ -48,6 +48,8 @@ struct Queue {
     flushes: VecDeque<(Weak<Flush>, usize)>,
     /// What would take the service too long to free.
     retired: Vec<Box<dyn Send>>,
+    /// See [`Store::note_prepared`].
+    prepared_bytes: usize,
 }
 
 impl Store {
@@ -248,6 +250,18 @@ impl Store {
         let flushes = &mut lock(self.queue.as_ref()?).flushes;
         flushes.retain(|(it, _)| it.upgrade().is_some_and(|it| it.version().is_none()));
         Some((flushes.front()?.0.upgrade()?, flushes.iter().map(|(_, bytes)| bytes).sum()))
+    }
+
+    /// Tells the memory of the buffers that belong to no map of the state yet. Otherwise the brake
+    /// would take the seal of one for a large change, and stop the service for a second.
+    pub fn note_prepared(&self, bytes: usize) {
+        self.queue.iter().for_each(|it| lock(it).prepared_bytes = bytes);
+    }
+
+    /// What [`Self::note_prepared`] has told last.
+    #[must_use]
+    pub fn prepared_bytes(&self) -> usize {
+        self.queue.as_ref().map_or(0, |it| lock(it).prepared_bytes)
     }
 
     /// Whether further changes would soon slow down the service.

@@ -60,7 +60,7 @@ impl Flusher {
             (self.backlog, self.brake, self.failure) = Default::default();
             return if self.task.is_some() { work.due(now + POLL_INTERVAL) } else { work };
         };
-        let (buffer_bytes, mut unwritten) = (store.buffer_bytes, backlog);
+        let (buffer_bytes, mut unwritten) = (store.buffer_bytes, backlog + store.prepared_bytes());
         host.for_each_disk_map(&mut |map| unwritten += map.buffered());
         self.brake.observe(unwritten, buffer_bytes, now);
         self.backlog = backlog;

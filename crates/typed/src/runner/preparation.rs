@@ -136,6 +136,7 @@ impl Runner {
             flush(store, build);
             missing_bytes += build.missing_bytes(table.maps()[0].size().0);
         }
+        store.note_prepared(preparation.builds.iter().map(|it| it.1.buffered()).sum());
         // Compactions need as much again.
         if head.room.disk_left().is_some_and(|it| 2 * missing_bytes > it) {
             preparation.refusal = Some(no_room("disk"));
@@ -147,6 +148,7 @@ impl Runner {
     pub(super) fn end_preparation(&mut self) {
         if let Some(preparation) = self.preparation.take() {
             self.service.for_each_disk_map(&mut |map| drop(map.watch(None)));
+            self.disk.store.iter().for_each(|it| it.note_prepared(0));
             self.disk.retire(preparation);
         }
     }
@@ -166,9 +168,9 @@ fn owed_bytes(store: &Store, table: &DiskMap, earlier: &Batch) -> usize {
 
 /// The new maps together may take half of the room for buffers once more.
 fn flush(store: &Store, build: &mut Build) {
-    let maps = build.maps_mut();
+    let (buffered, maps) = (build.buffered(), build.maps_mut());
     maps.iter_mut().for_each(|it| it.settle(store, None));
-    if maps.iter().map(|it| it.buffered()).sum::<usize>() > store.buffer_bytes / 2 {
+    if buffered > store.buffer_bytes / 2 {
         maps.iter_mut().max_by_key(|it| it.buffered()).into_iter().for_each(|it| store.seal(it));
     }
 }

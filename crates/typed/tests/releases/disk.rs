@@ -368,6 +368,19 @@ fn an_index_with_a_part_of_the_entries_of_an_old_one_is_built_in_one_pass() {
 }
 
 #[test]
+fn the_brake_learns_of_the_buffers_of_a_build_until_the_switch() {
+    let mut member = Member::new(program::<OnDisk<3, 2>>, 9);
+    member.switch(2).unwrap();
+    fill(&mut member, 300);
+    member.signal(Signal::Rehearse(3));
+    while member.store.prepared_bytes() == 0 {
+        assert!(member.prepare());
+    }
+    member.switch(3).unwrap();
+    assert_eq!(member.store.prepared_bytes(), 0);
+}
+
+#[test]
 fn a_new_build_checks_every_entry_of_an_index() {
     let mut member = Member::new(program::<OnDisk>, 9);
     let rows = (0..200).map(|key| Change::Insert(key, ((key == 100).into(), None)));

@@ -54,7 +54,7 @@ pub(crate) struct Member {
     cluster: TestCluster<Typed<Shop>>,
     log: Vec<Entry>,
     commands: i64,
-    store: Store,
+    pub(crate) store: Store,
     disk: Rc<(World, Ports)>,
 }
 

@@ -140,6 +140,11 @@ impl Build {
         bytes.div_ceil(self.covered.rows.max(1)) * rows.saturating_sub(self.covered.rows)
     }
 
+    /// The memory of its buffers.
+    pub(crate) fn buffered(&self) -> usize {
+        self.maps.iter().map(DiskMap::buffered).sum()
+    }
+
     pub(crate) fn maps_mut(&mut self) -> &mut [DiskMap] {
         &mut self.maps
     }
