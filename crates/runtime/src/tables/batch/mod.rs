@@ -138,7 +138,7 @@ impl Batch {
         }
         self.slots.push(append(&mut self.bytes, (key, value)));
         if self.runs_mut().is_due(number + 1) {
-            self.sort_tail();
+            self.update_runs(Runs::add_tail);
         }
         true
     }
@@ -176,7 +176,7 @@ impl Batch {
             self.release(number);
         }
         self.slots.truncate(count);
-        self.runs_mut().truncate(count as u32);
+        self.update_runs(Runs::truncate);
         for (number, start) in saved {
             let entry = decode(&bytes[start..]);
             on_key(entry.0);

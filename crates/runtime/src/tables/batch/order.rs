@@ -9,17 +9,30 @@ use std::sync::{Arc, PoisonError};
 use smallvec::SmallVec;
 
 use super::{Batch, Entry, SAVED, decode};
+use crate::tables::Bytes;
 
 /// Once ranges are read, at most this many entries wait to be sorted.
 const TAIL_MAX: u32 = if cfg!(test) { 16 } else { 1 << 13 };
-/// One range merges about this many entries. Longer runs stay apart.
-const MERGED_MAX: usize = if cfg!(test) { 256 } else { 1 << 17 };
+/// A run is merged into the one before it, unless that is this many times as long.
+const RUN_RATIO: usize = if cfg!(test) { 4 } else { 128 };
+/// For each run that a range searches, so many entries may be merged.
+const CREDIT_OF_RUN: usize = 4;
+/// One range merges at most this many entries. Longer runs stay apart.
+const CREDIT_MAX: usize = if cfg!(test) { 64 } else { 1 << 15 };
+/// A run has a copy of one key in so many.
+const FENCE_STEP: usize = 16;
 
 /// So many sorted entries are read together, because each misses the cache.
 const READ_AHEAD: usize = 32;
 
-/// The numbers of consecutive entries, in the order of their keys and then of their arrival.
-type Run = Arc<Vec<u32>>;
+#[derive(Clone, Default)]
+struct Run {
+    /// Those of consecutive entries, in the order of their keys and then of their arrival.
+    numbers: Vec<u32>,
+    /// The last key of each [`FENCE_STEP`] entries. To read one in the batch takes three misses of
+    /// the cache, one after the other.
+    fences: Vec<Bytes>,
+}
 
 /// A part of a key, and the number of its entry.
 type Word = (u64, u32);
@@ -27,9 +40,11 @@ type Word = (u64, u32);
 #[derive(Clone, Default)]
 pub(super) struct Runs {
     /// The oldest first.
-    all: Vec<Run>,
+    all: Vec<Arc<Run>>,
     /// They have the entries below this number.
     end: u32,
+    /// How many entries may be merged now.
+    credit: usize,
     /// Whether a range has been read, so that more are likely.
     pub(super) is_eager: bool,
 }
@@ -45,10 +60,50 @@ struct Cursor<'a> {
     /// The last entry of the next key.
     entry: Entry<'a>,
     number: u32,
-    run: Run,
+    run: Arc<Run>,
     /// The places of the keys after that one.
     rest: Range<usize>,
     is_back: bool,
+}
+
+impl Run {
+    /// The numbers have to follow the present ones.
+    fn extend(&mut self, batch: &Batch, numbers: Vec<u32>) {
+        match self.numbers.is_empty() {
+            true => self.numbers = numbers,
+            false => self.numbers.extend(numbers),
+        }
+        let steps = &self.numbers.as_chunks::<FENCE_STEP>().0[self.fences.len()..];
+        self.fences.extend(steps.iter().map(|[.., last]| Bytes::from(batch.key(*last))));
+    }
+
+    fn of(batch: &Batch, numbers: Vec<u32>) -> Arc<Self> {
+        let mut run = Self::default();
+        run.extend(batch, numbers);
+        Arc::new(run)
+    }
+
+    /// For how many of the first entries the condition holds.
+    fn seek(&self, batch: &Batch, holds: impl Fn(&[u8]) -> bool) -> usize {
+        let start = FENCE_STEP * self.fences.partition_point(|it| holds(it));
+        let numbers = &self.numbers[start..self.numbers.len().min(start + FENCE_STEP)];
+        // In a loop of its own, the cache misses overlap.
+        let mut keys = [&[][..]; FENCE_STEP];
+        keys.iter_mut().zip(numbers).for_each(|(key, number)| *key = batch.key(*number));
+        start + keys[..numbers.len()].partition_point(|it| holds(it))
+    }
+
+    fn merged(&self, batch: &Batch, newer: &Self) -> Arc<Self> {
+        let mut both = Vec::with_capacity(self.numbers.len() + newer.numbers.len());
+        let mut start = 0;
+        for (number, key) in newer.numbers.iter().map(|it| (*it, batch.key(*it))) {
+            let end = self.seek(batch, |it| it <= key);
+            both.extend(&self.numbers[std::mem::replace(&mut start, end)..end]);
+            both.push(number);
+        }
+        both.extend(&self.numbers[start..]);
+        Self::of(batch, both)
+    }
 }
 
 impl Runs {
@@ -57,45 +112,42 @@ impl Runs {
         self.is_eager && count - self.end >= TAIL_MAX
     }
 
-    pub(super) fn truncate(&mut self, count: u32) {
+    pub(super) fn truncate(&mut self, batch: &Batch) {
+        let count = batch.slots.len() as u32;
         while self.end > count
-            && let Some(mut run) = self.all.pop()
+            && let Some(run) = self.all.pop()
         {
-            self.end -= run.len() as u32;
+            self.end -= run.numbers.len() as u32;
             if self.end < count {
-                Arc::make_mut(&mut run).retain(|it| *it < count);
-                self.all.push(run);
+                let kept = run.numbers.iter().copied().filter(|it| *it < count);
+                self.all.push(Run::of(batch, kept.collect()));
                 self.end = count;
             }
         }
     }
 
-    fn add_tail(&mut self, batch: &Batch) {
+    pub(super) fn add_tail(&mut self, batch: &Batch) {
         let end = batch.slots.len() as u32;
         let tail = batch.sort(std::mem::replace(&mut self.end, end)..end);
-        let Some(&first) = tail.first() else { return };
-        let precedes = |run: &Run| run.last().is_some_and(|it| batch.key(*it) <= batch.key(first));
+        let Some(first) = tail.first().map(|it| batch.key(*it)) else { return };
+        let precedes = |run: &Run| run.numbers.last().is_some_and(|it| batch.key(*it) <= first);
         match self.all.last_mut().filter(|it| precedes(it)) {
-            Some(run) => Arc::make_mut(run).extend(tail),
-            None => self.all.push(Arc::new(tail)),
+            Some(run) => Arc::make_mut(run).extend(batch, tail),
+            None => self.all.push(Run::of(batch, tail)),
         }
     }
 
-    /// Keeps the runs few. So ranges pay for the merges, and a batch that is only written has none.
+    /// Keeps the runs few. Ranges spend on that a multiple of what their searches cost, so a batch
+    /// that is seldom read has few merges.
     fn merge(&mut self, batch: &Batch) {
-        let mut budget = MERGED_MAX;
-        loop {
-            let is_due =
-                |(older, newer): (usize, usize)| older <= 2 * newer && older + newer <= budget;
-            let pairs = self.all.windows(2).map(|it| (it[0].len(), it[1].len()));
-            let Some(index) = pairs.enumerate().rfind(|it| is_due(it.1)).map(|it| it.0) else {
-                return;
-            };
-            let mut both = [&self.all[index][..], &self.all[index + 1]].concat();
-            // This sort finds the two runs, and keeps equal keys in their order.
-            both.sort_by_key(|it| batch.key(*it));
-            budget -= both.len();
-            self.all.splice(index..index + 2, [Arc::new(both)]);
+        self.credit = CREDIT_MAX.min(self.credit + CREDIT_OF_RUN * self.all.len());
+        while let Some(index) = self.all.array_windows().position(|[older, newer]| {
+            let length = newer.numbers.len();
+            length <= self.credit && older.numbers.len() <= RUN_RATIO * length
+        }) {
+            let newer = self.all.remove(index + 1);
+            self.credit -= newer.numbers.len();
+            self.all[index] = self.all[index].merged(batch, &newer);
         }
     }
 }
@@ -123,16 +175,17 @@ impl Batch {
         runs.is_eager = true;
         runs.add_tail(self);
         runs.merge(self);
+        let [near, far] = if is_back { [range.end, range.start] } else { [range.start, range.end] };
         let cursors = runs.all.iter().filter_map(|run| {
-            let start = run.partition_point(|it| self.key(*it) < range.start);
-            let end = start + self.count_while(&run[start..], false, |key| key < range.end);
-            let (run, rest) = (Arc::clone(run), start..end);
+            let at = run.seek(self, |it| it < near);
+            let (run, rest) =
+                (Arc::clone(run), if is_back { 0..at } else { at..run.numbers.len() });
             let mut cursor = Cursor { entry: (&[], None), number: 0, run, rest, is_back };
             cursor.advance(self).map(|()| cursor)
         });
-        let mut cursors: BinaryHeap<_> = cursors.collect();
+        let (mut cursors, far): (BinaryHeap<_>, _) = (cursors.collect(), Bytes::from(far));
         std::iter::from_fn(move || {
-            let entry = cursors.peek()?.entry;
+            let entry = Some(cursors.peek()?.entry).filter(|it| (*it.0 < *far) != is_back)?;
             while let Some(mut first) = cursors.peek_mut().filter(|it| it.entry.0 == entry.0) {
                 if first.advance(self).is_none() {
                     PeekMut::pop(first);
@@ -142,10 +195,9 @@ impl Batch {
         })
     }
 
-    #[cold]
-    pub(super) fn sort_tail(&mut self) {
+    pub(super) fn update_runs(&mut self, update: fn(&mut Runs, &Self)) {
         let mut runs = std::mem::take(self.runs_mut());
-        runs.add_tail(self);
+        update(&mut runs, self);
         *self.runs_mut() = runs;
     }
 
@@ -154,7 +206,7 @@ impl Batch {
         self.entry(number).0
     }
 
-    /// For how many entries at one end of a run the condition holds. Mostly these are few or all.
+    /// For how many entries at one end of a run the condition holds. Mostly these are few.
     fn count_while(&self, run: &[u32], is_back: bool, holds: impl Fn(&[u8]) -> bool) -> usize {
         let holds = |it: &u32| holds(self.key(*it));
         let at = |count: usize| &run[if is_back { run.len() - count } else { count - 1 }];
@@ -219,7 +271,7 @@ impl<'a> Sorted<'a> {
 
 impl<'a> Cursor<'a> {
     fn advance(&mut self, batch: &'a Batch) -> Option<()> {
-        let rest = &self.run[self.rest.clone()];
+        let rest = &self.run.numbers[self.rest.clone()];
         let key = batch.key(*if self.is_back { rest.last() } else { rest.first() }?);
         let count = match batch.keys {
             Some(_) => 1,
