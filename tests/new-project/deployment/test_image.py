@@ -61,9 +61,13 @@ class Builder:
     def small_root(self) -> Path:
         root = self.new_root("small")
         programs = [f"/usr/bin/{it}" for it in ["sh", "chmod", "install", "ls"]]
-        libraries = re.findall(r"(/\S+) \(", run("ldd", *programs, "/usr/bin/apt-get"))
-        for file in {*programs, *libraries}:
+        needed = run("ldd", *programs, "/usr/bin/apt-get")
+        loaders = re.findall(r"^\t(/\S+) \(", needed, re.MULTILINE)
+        for file in {*programs, *loaders}:
             run("install", "-D", file, root / "usr" / file.removeprefix("/usr").lstrip("/"))
+        # This machine may have them in a place where only its own loader looks.
+        libraries = set(re.findall(r"=> (/\S+) \(", needed))
+        run("install", "-D", f"--target-directory={root}/usr/lib", *libraries)
         return root
 
     def add_base(self, name: str, root: Path, programs: str) -> None:
