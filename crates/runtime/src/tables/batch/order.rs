@@ -138,7 +138,7 @@ impl Runs {
     }
 
     /// Keeps the runs few. Ranges spend on that a multiple of what their searches cost, so a batch
-    /// that is seldom read has few merges.
+    /// that is rarely read has few merges.
     fn merge(&mut self, batch: &Batch) {
         self.credit = CREDIT_MAX.min(self.credit + CREDIT_OF_RUN * self.all.len());
         while let Some(index) = self.all.array_windows().position(|[older, newer]| {
