@@ -133,10 +133,9 @@ impl Runner {
             let advance = || build.advance(table.maps(), &earlier, own).err();
             // Only a failed read unwinds, and the container sees that damage.
             *failure = catch_unwind(AssertUnwindSafe(advance)).unwrap_or_default();
-            flush(store, build);
             missing_bytes += build.missing_bytes(table.maps()[0].size().0);
         }
-        store.note_prepared(preparation.builds.iter().map(|it| it.1.buffered()).sum());
+        flush(store, &mut preparation.builds);
         // Compactions need as much again.
         if head.room.disk_left().is_some_and(|it| 2 * missing_bytes > it) {
             preparation.refusal = Some(no_room("disk"));
@@ -166,11 +165,13 @@ fn owed_bytes(store: &Store, table: &DiskMap, earlier: &Batch) -> usize {
     most.min(least + EXTRA_SLICES * slice_bytes(store))
 }
 
-/// The new maps together may take half of the room for buffers once more.
-fn flush(store: &Store, build: &mut Build) {
-    let (buffered, maps) = (build.buffered(), build.maps_mut());
-    maps.iter_mut().for_each(|it| it.settle(store, None));
-    if buffered > store.buffer_bytes / 2 {
-        maps.iter_mut().max_by_key(|it| it.buffered()).into_iter().for_each(|it| store.seal(it));
+/// The new maps of all tables together may take half of the room for buffers once more.
+fn flush(store: &Store, builds: &mut Builds) {
+    let buffered = |builds: &Builds| builds.iter().map(|it| it.1.buffered()).sum::<usize>();
+    builds.iter_mut().flat_map(|it| it.1.maps_mut()).for_each(|it| it.settle(store, None));
+    if buffered(builds) > store.buffer_bytes / 2 {
+        let maps = builds.iter_mut().flat_map(|it| it.1.maps_mut());
+        maps.max_by_key(|it| it.buffered()).into_iter().for_each(|it| store.seal(it));
     }
+    store.note_prepared(buffered(builds));
 }

@@ -368,14 +368,14 @@ fn an_index_with_a_part_of_the_entries_of_an_old_one_is_built_in_one_pass() {
 }
 
 #[test]
-fn the_brake_learns_of_the_buffers_of_a_build_until_the_switch() {
+fn the_builds_of_all_tables_share_their_room_and_the_brake_knows_it_until_the_switch() {
     let mut member = Member::new(program::<OnDisk<3, 2>>, 9);
     member.switch(2).unwrap();
     fill(&mut member, 300);
+    assert_eq!(send(&mut member, None, &[Change::Copy]), None);
     member.signal(Signal::Rehearse(3));
-    while member.store.prepared_bytes() == 0 {
-        assert!(member.prepare());
-    }
+    let most = std::iter::from_fn(|| member.prepare().then(|| member.store.prepared_bytes())).max();
+    assert!(most.is_some_and(|it| it > 0 && it <= member.store.buffer_bytes / 2), "{most:?}");
     member.switch(3).unwrap();
     assert_eq!(member.store.prepared_bytes(), 0);
 }
