@@ -77,8 +77,16 @@ class Members:
         return until(lambda: all(map(self.is_ready, IDS)), 900)
 
     def leader(self) -> int:
+        """A ready leader may just then find a changed bit, and start again."""
         self.await_all()
-        return next(it for it in IDS if succeeds("cluster", "is-leader", self.place(it)))
+        leaders: list[int] = []
+
+        def find() -> list[int]:
+            leaders.extend(it for it in IDS if succeeds("cluster", "is-leader", self.place(it)))
+            return leaders
+
+        until(find)
+        return leaders[0]
 
     def release(self) -> float:
         """Gives each member in turn the second version. Returns the longest start."""
