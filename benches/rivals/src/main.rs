@@ -209,7 +209,7 @@ fn measure_rival(case: &Case, settings: &Settings, pair: usize) -> Result<Vec<f6
     let before = sample()?;
     load.run(Duration::from_secs(settings.warm_up.into()))?;
     let (span, mut latencies) = load.run(Duration::from_secs(settings.seconds.max(1).into()))?;
-    let usage = sample()?.since(before);
+    let usage = sample()?.since(&before);
     let node_mib = members.largest_mib()?;
     latencies.sort_unstable();
     let values = if is_round_trip {

@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::cpu::Usage;
+use crate::cpu::{USAGE_HEADER, Usage};
 
 /// Columns for round trips.
 pub(crate) const LATENCIES: &[&str] = &["p50 us", "p90 us", "p99 us", "p99.9 us", "max us"];
@@ -34,7 +34,7 @@ pub(crate) fn throughput(sorted: &[u64], span: Duration, node_mib: f64) -> Vec<f
 /// The header line.
 pub(crate) fn head(columns: &[&str]) -> String {
     let columns: String = columns.iter().map(|column| format!("{column:>12}")).collect();
-    format!("{:<18}{columns}   cores: own  others  stolen\n", "pair")
+    format!("{:<18}{columns}{USAGE_HEADER}\n", "pair")
 }
 
 /// A row without the end of its line.
@@ -49,10 +49,8 @@ fn row(name: &str, values: &[f64]) -> String {
 
 /// The row of a run of a rival, with the load on the machine.
 pub(crate) fn run(rival: &str, pair: usize, values: &[f64], usage: Usage) -> String {
-    let Usage { own, others, stolen } = usage;
-    let mark = if usage.is_quiet() { "" } else { "  noisy" };
     let row = row(&format!("{pair:>3} {rival}"), values);
-    format!("{row}   {own:>10.2}{others:>8.2}{stolen:>8.2}{mark}\n")
+    format!("{row}{usage}\n")
 }
 
 /// Reads the values from a line that `coracle bench cluster` has printed; `None` if the line is not

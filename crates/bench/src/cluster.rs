@@ -372,16 +372,23 @@ fn load(
 /// A process fails.
 pub(crate) fn at_rate(runner: &mut Runner<'_>, rate: u32) -> Result<Run, Failure> {
     start_members(runner, Setup::FixedRate)?;
-    let counts = runner.memory_directory().join("counts");
     let length = runner.config.length.unwrap_or(FIXED_RATE_LENGTH);
     let mut options = client_options(runner, Setup::FixedRate, length);
     options.extend([
         ("sessions", runner.config.shape.sessions.to_string()),
-        ("rate", rate.to_string()),
         ("window", messages_in_flight(length).to_string()),
-        ("out", counts.display().to_string()),
     ]);
-    let client = runner.start("load-at-rate", &options)?;
+    measure_at_rate(runner, ("load-at-rate", options), rate)
+}
+
+fn measure_at_rate(
+    runner: &mut Runner<'_>,
+    (role, mut options): (&str, OptionList),
+    rate: u32,
+) -> Result<Run, Failure> {
+    let counts = runner.memory_directory().join("counts");
+    options.extend([("rate", rate.to_string()), ("out", counts.display().to_string())]);
+    let client = runner.start(role, &options)?;
     let measurement = runner.measure(client)?;
     let mut values = vec![measurement.messages_per_second()];
     values.extend(latency::values(&latency::read_counts(&counts)?));
@@ -446,7 +453,7 @@ fn cold_start(runner: &mut Runner<'_>) -> Result<Run, Failure> {
     let members = start_members(runner, Setup::Defaults)?;
     runner.wait_for_line(client, "ECHO")?;
     let millis = (os::clock::now_mono() - start).0 as f64 / 1e6;
-    let usage = runner.sample()?.since(before);
+    let usage = runner.sample()?.since(&before);
     Ok(Run { values: vec![millis, largest_node_mib(runner, &members)?], usage })
 }
 
@@ -477,7 +484,7 @@ fn failover(runner: &mut Runner<'_>, timeouts: &[(&'static str, &str)]) -> Resul
     std::fs::write(&temporary, killed_at.0.to_string())?;
     std::fs::rename(&temporary, &kill_time_path)?;
     let nanos: u64 = runner.wait_for_line(client, "OUTAGE")?.parse()?;
-    Ok(Run { values: vec![nanos as f64 / 1e6], usage: runner.sample()?.since(before) })
+    Ok(Run { values: vec![nanos as f64 / 1e6], usage: runner.sample()?.since(&before) })
 }
 
 #[cfg(test)]

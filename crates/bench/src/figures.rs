@@ -27,24 +27,26 @@ struct Section {
     titles: &'static [&'static str],
 }
 
-const SECTIONS: [Section; 3] = [
+const SECTIONS: [Section; 4] = [
     Section {
         heading: "Throughput of an echo",
-        about: "Three members sync each message. The defaults include exactly-once; in the other \
-                case both sides are tuned.\nThe last figure is the disk alone, with 1 MiB \
+        about: "Three members sync each message. Coracle has its defaults, which include \
+                exactly-once, and Aeron is tuned.\nThe last figure is the disk alone, with 1 MiB \
                 in each sync.",
         sync_level: 1,
-        titles: &[
-            "defaults, 1,000 tasks, 100 B",
-            "defaults, 4,000 tasks, 100 B",
-            "cluster throughput, 100 B",
-        ],
+        titles: &["defaults, 1,000 tasks, 100 B", "defaults, 4,000 tasks, 100 B"],
     },
     Section {
         heading: "Round trip of an echo",
         about: "The same with one message at a time. The last figure is the time of a sync alone.",
         sync_level: 1,
-        titles: &["defaults, one request at a time, 100 B", "cluster round trip, 100 B"],
+        titles: &["defaults, one request at a time, 100 B"],
+    },
+    Section {
+        heading: "An echo at a fixed rate",
+        about: "The same without waiting for answers. Each time begins when the message was due.",
+        sync_level: 1,
+        titles: &["defaults, 100,000 a second, 100 B"],
     },
     Section {
         heading: "Shared memory",
@@ -93,7 +95,7 @@ impl Section {
     }
 
     fn cases(&self) -> impl Iterator<Item = (&'static Case, Sides)> {
-        let defaults = cluster::defaults::CASES.iter().map(|it| (it, Sides::CORACLE));
+        let defaults = cluster::defaults::CASES.iter().map(|(case, sides)| (case, *sides));
         let others = cluster::cases(None, &self.shape()).iter().chain(&ipc::CASES);
         let all = defaults.chain(others.map(|it| (it, Sides::BOTH)));
         all.filter(|(case, _)| self.titles.contains(&case.title))

@@ -89,7 +89,7 @@ fn measure_growth(
     let client = runner.start_coracle(role, options)?;
     let before = runner.sample()?;
     let line = runner.wait_for_line(client, "GREW")?;
-    let usage = runner.sample()?.since(before);
+    let usage = runner.sample()?.since(&before);
     let to_micros = |nanos: u32| f64::from(nanos) / 1000.0;
     let medians = line.split_ascii_whitespace().map(|word| word.parse::<u32>().map(to_micros));
     Ok(Run { values: medians.collect::<Result<_, _>>()?, usage })

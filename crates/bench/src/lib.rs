@@ -242,7 +242,11 @@ fn measure_cluster(arguments: &ClusterArguments, program: Program) -> Result<(),
     }
     // The defaults allow no other length, and no more services or sessions.
     if length.is_none() && shape.services == 1 && shape.sessions == 1 {
-        run_cases(settings, &cluster::defaults::CASES, &config, Sides::CORACLE)?;
+        config.shape.sync_level = 1;
+        for (case, sides) in &cluster::defaults::CASES {
+            run_cases(settings, std::slice::from_ref(case), &config, *sides)?;
+        }
+        config.shape = *shape;
     }
     run_cases(settings, cluster::cases(*length, shape), &config, Sides::BOTH)
 }

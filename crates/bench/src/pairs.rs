@@ -150,7 +150,7 @@ pub(crate) fn wait_for_quiet(quiet_timeout: Nanos) -> Result<(), Failure> {
         let take_sample = || Sample::take([std::process::id()].into_iter());
         let before = take_sample()?;
         os::thread::sleep(SECOND);
-        if take_sample()?.since(before).is_quiet() {
+        if take_sample()?.since(&before).is_quiet() {
             break;
         }
         left = left - SECOND;
@@ -426,7 +426,7 @@ impl<'a> Runner<'a> {
         self.warm_up(process)?;
         let before = self.sample()?;
         let line = self.wait_for_line(process, "MEASURED")?;
-        Measurement::parse(&line, self.sample()?.since(before))
+        Measurement::parse(&line, self.sample()?.since(&before))
     }
 
     /// Options for roles that measure: the longest warm-up and the duration of the measurement, in

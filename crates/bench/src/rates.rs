@@ -22,7 +22,7 @@ const TOPOLOGY: &str = "\
     and others wait in the client";
 
 /// The achieved rate, then the columns of [`latency::values`].
-const COLUMNS: &[Column] = &[
+pub(crate) const COLUMNS: &[Column] = &[
     Column { name: "msgs/s", better: Better::More },
     latency::COLUMNS[0],
     latency::COLUMNS[1],

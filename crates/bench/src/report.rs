@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::cpu::Usage;
+use super::cpu::{USAGE_HEADER, Usage};
 
 /// Which values of a column are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub(crate) fn header(columns: &[Column]) -> String {
         // Writing to a string cannot fail.
         let _ = write!(text, "{:>12}", column.name);
     }
-    text + "   cores: own  others  stolen\n"
+    text + USAGE_HEADER + "\n"
 }
 
 /// The rows of the pair with this number. Each row ends with the text that `note` returns for it.
@@ -84,10 +84,7 @@ pub(crate) fn pair_rows(
         let Some(run) = run else { continue };
         let Run { values, usage } = run;
         append_row(&mut text, &format!("{number:>3} {name}"), values);
-        let Usage { own, others, stolen } = usage;
-        let mark = if usage.is_quiet() { "" } else { "  noisy" };
-        let note = note(run);
-        let _ = writeln!(text, "   {own:>10.2}{others:>8.2}{stolen:>8.2}{mark}{note}");
+        let _ = writeln!(text, "{usage}{}", note(run));
     }
     text
 }
@@ -194,7 +191,7 @@ mod tests {
     ];
 
     fn run(rate: f64, time: f64, others: f64) -> Run {
-        Run { values: vec![rate, time], usage: Usage { own: 1.5, others, stolen: 0.0 } }
+        Run { values: vec![rate, time], usage: Usage { own: 1.5, others, ..Usage::default() } }
     }
 
     fn pair_of_runs(coracle: (f64, f64), rival: (f64, f64), others: f64) -> Pair {
@@ -222,7 +219,8 @@ mod tests {
         let text = pair_rows(2, &pair_of_runs((30.0, 2.0), (20.0, 8.0), 0.5), "Aeron", note);
         assert_eq!(
             header(COLUMNS) + &text,
-            "pair                  M msgs/s      p50 us   cores: own  others  stolen\n\
+            "pair                  M msgs/s      p50 us   cores: own  others  stolen  \
+             busiest threads\n\
              \x20 2 Coracle              30.00        2.00         1.50    0.00    0.00\n\
              \x20 2 Aeron                20.00        8.00         1.50    0.50    0.00  noisy !\n"
         );

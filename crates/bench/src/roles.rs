@@ -19,6 +19,7 @@ mod archive;
 mod cluster;
 mod connection;
 mod growth;
+mod schedule;
 mod transfers;
 mod transport;
 
@@ -77,6 +78,7 @@ fn run_role(name: &str, options: &[String]) -> Result<(), Failure> {
         "load" => cluster::load(&options),
         "load-at-rate" => cluster::load_at_rate(&options),
         "requests" => connection::requests(&options),
+        "requests-at-rate" => connection::requests_at_rate(&options),
         "transfers" => transfers::transfers(&options),
         "idle-connections" => connection::idle_connections(&options),
         "first-echo" => cluster::first_echo(&options),

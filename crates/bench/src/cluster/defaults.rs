@@ -1,53 +1,98 @@
 //! The cases that measure what a user gets who changes nothing: `coracle node` and a
-//! `ClusterConnection`. Aeron has no such client, so only Coracle is measured.
+//! `ClusterConnection`. Aeron has no such client, so it runs with the settings that suit it best.
 
-use super::synced::{LATENCY_COLUMNS, RATE_COLUMNS, with_disk_rate, with_sync_time};
+use super::synced::{LATENCY_COLUMNS, RATE_COLUMNS, WINDOW_100_B, with_disk_rate, with_sync_time};
 use super::{LoadResult, largest_node_mib, throughput_values};
-use crate::Failure;
-use crate::latency;
-use crate::pairs::{Case, Runner, SAMPLES_MAX};
+use crate::pairs::{Case, Runner, SAMPLES_MAX, Sides};
 use crate::report::Run;
+use crate::{Failure, latency, rates};
 
 const LENGTH: u32 = 100;
+const FIXED_RATE: u32 = 100_000;
 
-pub(crate) static CASES: [Case; 4] = [
-    Case {
-        title: "defaults, one request at a time, 100 B",
-        topology: "coracle node and a ClusterConnection without options, each in its own process; \
-                   with syncs and exactly-once; one thread calls request",
-        columns: LATENCY_COLUMNS,
-        measure: |runner| round_trip(runner, 0),
-    },
-    Case {
-        title: "defaults, 1,000 tasks, 100 B",
-        topology: "coracle node and a ClusterConnection without options, each in its own process; \
-                   with syncs and exactly-once; 1,000 tasks on one thread call request_async",
-        columns: RATE_COLUMNS,
-        measure: |runner| {
-            with_disk_rate(throughput_values(load(runner, 1_000, 0)?)?, runner, LENGTH)
+/// Each with the sides that it can be measured on. Aeron has to get `--sync-level 1`.
+pub(crate) static CASES: [(Case, Sides); 5] = [
+    (
+        Case {
+            title: "defaults, one request at a time, 100 B",
+            topology: "coracle node and a ClusterConnection without options, each in its own \
+                       process; with syncs and exactly-once; one thread calls request; Aeron as \
+                       in \"cluster round trip\", with syncs",
+            columns: LATENCY_COLUMNS,
+            measure: |runner| round_trip(runner, 0),
         },
-    },
-    Case {
-        title: "defaults, 4,000 tasks, 100 B",
-        topology: "coracle node and a ClusterConnection without options, each in its own process; \
-                   with syncs and exactly-once; the tasks almost fill the largest window",
-        columns: RATE_COLUMNS,
-        measure: |runner| {
-            with_disk_rate(throughput_values(load(runner, 4_000, 0)?)?, runner, LENGTH)
+        Sides::BOTH,
+    ),
+    (
+        Case {
+            title: "defaults, 100,000 a second, 100 B",
+            topology: "coracle node and a ClusterConnection without options, each in its own \
+                       process; with syncs and exactly-once; one thread calls start_request; \
+                       latencies begin when a message was due; Aeron as with --rates, with syncs",
+            columns: rates::COLUMNS,
+            measure: at_fixed_rate,
         },
-    },
-    Case {
-        title: "defaults, one of 1,000 sessions sends, 100 B",
-        topology: "coracle node and a ClusterConnection without options, each in its own process; \
-                   one thread calls request; a further process has 999 idle connections",
-        columns: LATENCY_COLUMNS,
-        measure: |runner| round_trip(runner, 999),
-    },
+        Sides::BOTH,
+    ),
+    (
+        Case {
+            title: "defaults, 1,000 tasks, 100 B",
+            topology: "coracle node and a ClusterConnection without options, each in its own \
+                       process; with syncs and exactly-once; 1,000 tasks on one thread call \
+                       request_async",
+            columns: RATE_COLUMNS,
+            measure: |runner| throughput(runner, 1_000),
+        },
+        Sides::CORACLE,
+    ),
+    (
+        Case {
+            title: "defaults, 4,000 tasks, 100 B",
+            topology: "coracle node and a ClusterConnection without options, each in its own \
+                       process; with syncs and exactly-once; the tasks almost fill the largest \
+                       window; Aeron as in \"cluster throughput\", with syncs",
+            columns: RATE_COLUMNS,
+            measure: |runner| throughput(runner, 4_000),
+        },
+        Sides::BOTH,
+    ),
+    (
+        Case {
+            title: "defaults, one of 1,000 sessions sends, 100 B",
+            topology: "coracle node and a ClusterConnection without options, each in its own \
+                       process; one thread calls request; a further process has 999 idle \
+                       connections",
+            columns: LATENCY_COLUMNS,
+            measure: |runner| round_trip(runner, 999),
+        },
+        Sides::CORACLE,
+    ),
 ];
 
 fn round_trip(runner: &mut Runner<'_>, idle_connections: u32) -> Result<Run, Failure> {
-    let LoadResult { run, latencies, .. } = load(runner, 1, idle_connections)?;
-    with_sync_time(Run { values: latencies, ..run }, runner, LENGTH)
+    let run = match runner.is_coracle() {
+        true => load(runner, 1, idle_connections).map(|it| Run { values: it.latencies, ..it.run }),
+        false => super::round_trip(runner, LENGTH),
+    };
+    with_sync_time(run?, runner, LENGTH)
+}
+
+fn throughput(runner: &mut Runner<'_>, tasks: u32) -> Result<Run, Failure> {
+    let run = match runner.is_coracle() {
+        true => throughput_values(load(runner, tasks, 0)?),
+        false => super::throughput(runner, LENGTH, &WINDOW_100_B),
+    };
+    with_disk_rate(run?, runner, LENGTH)
+}
+
+fn at_fixed_rate(runner: &mut Runner<'_>) -> Result<Run, Failure> {
+    if !runner.is_coracle() {
+        return super::at_rate(runner, FIXED_RATE);
+    }
+    let (_, mut options) = runner.start_nodes(&[])?;
+    options.extend(runner.duration_options());
+    options.push(("length", LENGTH.to_string()));
+    super::measure_at_rate(runner, ("requests-at-rate", options), FIXED_RATE)
 }
 
 fn load(runner: &mut Runner<'_>, tasks: u32, idle_connections: u32) -> Result<LoadResult, Failure> {

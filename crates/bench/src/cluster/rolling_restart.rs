@@ -54,5 +54,5 @@ fn measure(runner: &mut Runner<'_>) -> Result<Run, Failure> {
         return Err(format!("the client printed COUNTED {line}: expected four numbers").into());
     };
     let values = vec![gap_ns / 1e6, lost, duplicates, sessions_lost];
-    Ok(Run { values, usage: runner.sample()?.since(before) })
+    Ok(Run { values, usage: runner.sample()?.since(&before) })
 }

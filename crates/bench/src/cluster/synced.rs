@@ -20,7 +20,7 @@ pub(super) const RATE_COLUMNS: &[Column] = &{
 };
 
 /// A sync takes less time for each message if it covers more of them.
-const WINDOW_100_B: TunedWindow = TunedWindow { term: "8m", messages: 16_384 };
+pub(super) const WINDOW_100_B: TunedWindow = TunedWindow { term: "8m", messages: 16_384 };
 const WINDOW_1_KIB: TunedWindow = TunedWindow { term: "8m", messages: 2_048 };
 
 pub(super) static CASES: [Case; 4] = [

@@ -3,7 +3,6 @@
 
 mod fixed_rate;
 mod rolling_restart;
-mod schedule;
 
 use std::collections::VecDeque;
 use std::path::Path;

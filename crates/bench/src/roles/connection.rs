@@ -1,6 +1,7 @@
 //! The roles that use a [`ClusterConnection`] as programs do.
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::path::Path;
 use std::pin::{Pin, pin};
@@ -8,10 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use connection::{DriverChoice, block_on};
+use connection::{DriverChoice, PendingAnswer, block_on};
 use coracle::{ClusterConnection, ConnectOptions, ConnectionError};
 use runtime::Nanos;
 
+use super::schedule::Schedule;
 use super::{Options, print_result, warm_up};
 use crate::Failure;
 use crate::latency;
@@ -60,6 +62,50 @@ pub(super) fn requests(options: &Options) -> Result<(), Failure> {
     super::serve(&[])
 }
 
+/// Measures latencies while one thread starts requests at a fixed rate, and awaits their answers.
+pub(super) fn requests_at_rate(options: &Options) -> Result<(), Failure> {
+    let (connection, message, rate) =
+        (connect(options)?, options.message()?, options.number("rate")?);
+    let run = |span: Nanos| {
+        let (start, mut pending) =
+            (os::clock::now_mono(), VecDeque::<(Nanos, PendingAnswer)>::new());
+        let (mut schedule, mut times) =
+            (Schedule::new(start, span, rate), latency::preallocated_histogram()?);
+        loop {
+            let now = os::clock::now_mono();
+            let wait = schedule
+                .next_due()
+                .map(|it| Duration::from_nanos((it - now).0.max(0).cast_unsigned()));
+            if let Some((due, answer)) = pending.front_mut()
+                && let Some(answer) = block_on(Pin::new(answer), wait.unwrap_or(ANSWER_TIMEOUT))
+            {
+                check_echo(&answer?, &message)?;
+                times.saturating_record((os::clock::now_mono() - *due).0.unsigned_abs());
+                pending.pop_front();
+            } else if let Some(due) = schedule.next_due() {
+                os::thread::sleep(due - os::clock::now_mono());
+                pending.push_back((due, connection.start_request(&message)?));
+                schedule.advance();
+            } else if pending.is_empty() {
+                return Ok::<_, Failure>((times, span.max(now - start)));
+            } else {
+                return Err("no more answers arrive".into());
+            }
+        }
+    };
+    warm_up(options, |span| Ok(run(span)?.0.len()))?;
+    println!("MEASURING");
+    let (times, span) = run(options.duration("measure-ms")?)?;
+    latency::write_counts(Path::new(options.text("out")?), &times)?;
+    print_result(times.len(), times.len() * message.len() as u64, span);
+    super::serve(&[])
+}
+
+fn check_echo(answer: &[u8], message: &[u8]) -> Result<(), ConnectionError> {
+    let wrong = || ConnectionError::Failed("an answer is not the echo".to_string());
+    (answer == message).then_some(()).ok_or_else(wrong)
+}
+
 /// Collects the times of one run, which ends early if `times` is full.
 struct Recorder {
     end: Nanos,
@@ -96,9 +142,7 @@ impl Recorder {
         message: &[u8],
         sent_at: Nanos,
     ) -> Result<Nanos, ConnectionError> {
-        if answer != message {
-            return Err(ConnectionError::Failed("an answer is not the echo".to_string()));
-        }
+        check_echo(answer, message)?;
         let (now, mut times) = (os::clock::now_mono(), self.times.borrow_mut());
         times.push((now - sent_at).0);
         self.is_over.set(self.is_over.get() || now >= self.end || times.len() == times.capacity());

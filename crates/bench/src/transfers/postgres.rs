@@ -57,7 +57,7 @@ pub(super) fn measure(
     let (times, batch) = (servers.times("measured")?, u64::from(load.batch));
     servers.audit((servers.times("warm")?.len() + times.len()) * batch)?;
     let rate = (times.len() * batch) as f64 * 1e9 / (end - start).0 as f64;
-    Ok(super::row(rate, &times, after.since(before)))
+    Ok(super::row(rate, &times, after.since(&before)))
 }
 
 impl<'a> Servers<'a> {

@@ -60,7 +60,7 @@ pub(super) fn measure(
     // It prints whole milliseconds, rounded down.
     all[earlier.len()..].iter().try_for_each(|it| times.record(it * 1_000_000 + 500_000))?;
     let transfers = times.len() * u64::from(load.requests.1);
-    Ok(super::row(transfers as f64 * 1e9 / (end - start).0 as f64, &times, after.since(before)))
+    Ok(super::row(transfers as f64 * 1e9 / (end - start).0 as f64, &times, after.since(&before)))
 }
 
 impl Processes<'_> {

@@ -6,10 +6,10 @@ use std::path::Path;
 use hdrhistogram::Histogram;
 use runtime::{Nanos, Now};
 
-use super::schedule::Schedule;
 use super::{ECHO_TIMEOUT, Sessions};
 use crate::Failure;
 use crate::latency;
+use crate::roles::schedule::Schedule;
 use crate::roles::{Options, print_result, warm_up};
 
 /// A client that sends at a fixed rate.
