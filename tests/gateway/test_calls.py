@@ -45,6 +45,25 @@ def test_a_key_is_executed_once_through_the_gateways_of_all_members(lab: Lab) ->
     assert visit("1", "b").json() == 2
 
 
+def test_many_commands_run_in_order_and_share_their_keys_with_single_ones(lab: Lab) -> None:
+    lab.cluster("hello")
+    url = lab.gateway()
+
+    def send(*lines: str) -> httpx.Response:
+        return http.post(f"{url}/requests", content="\r\n".join(lines))
+
+    visits = [f'k{it} "ann"' for it in range(1024)]
+    counts = [f"200 {it + 1}" for it in range(1024)]
+    assert [send(*visits).text.splitlines() for _ in range(2)] == [counts, counts]
+    assert http.post(f"{url}/request", json="ann", headers={"idempotency-key": "k6"}).json() == 7
+    assert send('a "ann"', *visits).status_code == 413
+    assert send('a "ann"', '"ann"').json()["detail"].startswith("line 2: ")
+    mixed = send('k0 "bob"', "b 7", 'c "ann"').text.splitlines()
+    assert [it[:3] for it in mixed] == ["422", "400", "200"]
+    assert "expected a string" in mixed[1]
+    assert mixed[2] == "200 1025"
+
+
 def test_tokens_name_callers_and_change_without_a_restart(lab: Lab) -> None:
     lab.coracle("keys", "init")
     lab.cluster("market", 'key_file = "keys/member-{id}.key"')

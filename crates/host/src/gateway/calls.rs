@@ -65,6 +65,13 @@ pub(super) struct Call {
     room: Room,
 }
 
+impl Room {
+    /// Frees its place among the requests in flight.
+    pub(super) fn into_memory(self) -> Lease {
+        self.memory
+    }
+}
+
 impl Shared {
     /// `length` is that of the body, as far as it has arrived.
     pub(super) fn find_room(&self, caller: &Caller, length: usize) -> Result<Room, Problem> {
@@ -175,9 +182,7 @@ impl Shared {
         match (call.room.memory.grow_to(answer.len()), call.pending) {
             (Ok(()), _) => Ok((answer, call.room.memory)),
             (Err(problem), Pending::Query(..)) => Err(problem),
-            (Err(Problem { detail, .. }), _) => {
-                Err(Problem::new(502, format!("executed, but the answer was dropped: {detail}")))
-            }
+            (Err(problem), _) => Err(Problem::of_dropped_answer(problem)),
         }
     }
 

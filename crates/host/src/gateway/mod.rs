@@ -2,11 +2,12 @@
 //! (docs/clients/http.md). It keeps no state of its callers, and runs on threads of its own.
 //!
 //! ```text
-//! server --> routes --access--> calls, socket, events --link--> one ClusterConnection
+//! server --> routes --access--> calls, bulk, socket, events --link--> one ClusterConnection
 //! ```
 
 mod access;
 mod budget;
+mod bulk;
 mod calls;
 mod events;
 pub mod http_client;

@@ -21,6 +21,11 @@ impl Problem {
         }
     }
 
+    /// For a command whose answer has found no room for this reason.
+    pub(super) fn of_dropped_answer(Self { detail, .. }: Self) -> Self {
+        Self::new(502, format!("executed, but the answer was dropped: {detail}"))
+    }
+
     /// One line.
     pub(super) fn json(&self) -> String {
         serde_json::json!({ "status": self.status, "detail": self.detail }).to_string() + "\n"

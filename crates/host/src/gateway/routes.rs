@@ -66,7 +66,7 @@ pub(super) async fn respond(peer: &Arc<Peer>, mut request: Request) -> Response 
 
 fn methods(path: &str) -> Option<&'static str> {
     match path {
-        "/request" | "/query" => Some("POST"),
+        "/request" | "/requests" | "/query" => Some("POST"),
         "/feed" | "/socket" => Some("GET"),
         // HAProxy checks with OPTIONS by default.
         "/health" => Some("GET, HEAD, OPTIONS"),
@@ -80,7 +80,8 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
     let unknown = || {
         Problem::new(
             404,
-            "expected /request, /query, /feed, /socket, /health, /metrics or /openapi.json",
+            "expected /request, /requests, /query, /feed, /socket, /health, /metrics or \
+             /openapi.json",
         )
     };
     let allowed = methods(path).ok_or_else(unknown)?;
@@ -121,6 +122,13 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
             Box::pin(events::subscribe(peer, caller, beginning)).await
         }
         "/query" => call(shared, &admit(peer, headers, None).await?, Kind::Query, request).await,
+        "/requests" => {
+            let caller = admit(peer, headers, None).await?;
+            let (body, room) = read_in_time(shared, &caller, request).await?;
+            let text = Box::pin(shared.call_all((&caller, room), body)).await;
+            let text = text.map_err(|it| blame_encoding(it, request.headers()))?;
+            Ok(whole(200, "text/plain; charset=utf-8", text))
+        }
         _ => {
             let caller = admit(peer, headers, None).await?;
             call(shared, &caller, Kind::Request(&key(headers)?), request).await
@@ -176,10 +184,7 @@ async fn call(
     kind: Kind<'_>,
     request: &mut Request,
 ) -> Result<Response, Problem> {
-    let slow =
-        |_| Problem::new(408, format!("the body has not arrived within {:?}", shared.timeout));
-    let (bytes, room) =
-        timeout(shared.timeout, read(shared, caller, request.body_mut())).await.map_err(slow)??;
+    let (bytes, room) = read_in_time(shared, caller, request).await?;
     let call = shared.start((caller, room), kind, &bytes, Instant::now()).await?;
     drop(bytes);
     let (is_typed, result) = (call.is_typed, shared.finish(call).await);
@@ -201,6 +206,16 @@ fn blame_encoding(problem: Problem, headers: &HeaderMap) -> Problem {
         }
         _ => problem,
     }
+}
+
+async fn read_in_time(
+    shared: &Shared,
+    caller: &Caller,
+    request: &mut Request,
+) -> Result<(Vec<u8>, Room), Problem> {
+    let slow =
+        |_| Problem::new(408, format!("the body has not arrived within {:?}", shared.timeout));
+    timeout(shared.timeout, read(shared, caller, request.body_mut())).await.map_err(slow)?
 }
 
 async fn read(
