@@ -308,8 +308,8 @@ config! {
         publication_window: i32 = 0, "aeron.publication.term.window.length";
         /// Bytes that an IPC publisher may be ahead of its subscribers; 0 for half a term.
         ipc_publication_window: i32 = 0, "aeron.ipc.publication.term.window.length";
-        /// Bytes that a sender may be ahead of a receiver. With the default, the window grows on a
-        /// link with a long round trip (docs/internals/udp.md).
+        /// Bytes that a sender may be ahead of a receiver. With the default, the window grows with
+        /// the rate and the round trip (docs/internals/udp.md).
         receiver_window: i32 = 128 << 10, "aeron.rcv.initial.window.length";
         /// First session id of the reserved range. The driver assigns no ids from this range, so
         /// channels can choose them with `session-id`.

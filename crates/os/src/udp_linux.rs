@@ -263,11 +263,13 @@ impl Socket for BatchSocket {
         }
     }
 
-    fn grow_receive_buffer(&mut self, length: usize) {
+    fn grow_receive_buffer(&mut self, length: usize) -> usize {
         // Linux shortens the request to its limit, and reports twice the usable length.
-        if self.socket.recv_buffer_size().is_ok_and(|present| present / 2 < length) {
+        let usable = || self.socket.recv_buffer_size().map_or(0, |it| it / 2);
+        if usable() < length {
             let _ = self.socket.set_recv_buffer_size(length);
         }
+        usable()
     }
 
     fn set_dormant(&mut self, is_dormant: bool) -> bool {

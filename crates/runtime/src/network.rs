@@ -253,9 +253,10 @@ pub trait Socket: Send {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Enlarges the receive buffer to `length` bytes, as far as the host allows.
-    fn grow_receive_buffer(&mut self, length: usize) {
-        let _ = length;
+    /// Enlarges the receive buffer to `length` bytes, as far as the host allows. Returns how many
+    /// bytes of datagrams it then holds.
+    fn grow_receive_buffer(&mut self, length: usize) -> usize {
+        length.min(self.buffer_lengths().receive)
     }
 
     /// Sets whether the socket is dormant: its datagrams then end no [`Network::wait`] and are no

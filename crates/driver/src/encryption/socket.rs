@@ -207,8 +207,8 @@ impl Socket for SealedSocket {
         self.inner.set_type_of_service(value)
     }
 
-    fn grow_receive_buffer(&mut self, length: usize) {
-        self.inner.grow_receive_buffer(length);
+    fn grow_receive_buffer(&mut self, length: usize) -> usize {
+        self.inner.grow_receive_buffer(length)
     }
 
     fn set_dormant(&mut self, is_dormant: bool) -> bool {

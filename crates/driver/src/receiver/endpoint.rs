@@ -119,8 +119,12 @@ impl Feedback for TransportFeedback<'_> {
         }
     }
 
-    fn make_room(&mut self, length: usize) {
-        self.transports.iter_mut().for_each(|it| it.socket.grow_receive_buffer(length));
+    fn make_room(&mut self, length: usize) -> usize {
+        self.transports
+            .iter_mut()
+            .map(|it| it.socket.grow_receive_buffer(length))
+            .min()
+            .unwrap_or(0)
     }
 }
 
@@ -192,7 +196,7 @@ impl ReceiveEndpoint {
         self.dispatcher.set_active(shape.stream.0, shape.session.0);
         if image.is_client_stream() {
             let length = ((self.images.len() + 1) * CLIENT_BUFFER_SHARE).min(CLIENT_BUFFER_MAX);
-            self.transports.iter_mut().for_each(|it| it.socket.grow_receive_buffer(length));
+            self.transports.iter_mut().for_each(|it| _ = it.socket.grow_receive_buffer(length));
         }
         self.images.insert(image);
     }

@@ -40,8 +40,9 @@ pub(crate) trait Feedback {
     /// Sends one frame to one of the image's connections.
     fn send(&mut self, transport: i64, to: std::net::SocketAddr, frame: &[u8]);
 
-    /// Enlarges the receive buffers of the image's sockets, as far as the host allows.
-    fn make_room(&mut self, length: usize);
+    /// Enlarges the receive buffers of the image's sockets, as far as the host allows. Returns the
+    /// shortest.
+    fn make_room(&mut self, length: usize) -> usize;
 }
 
 /// Counters that the receiver writes for one image.
@@ -517,8 +518,8 @@ impl ReceiverImage {
             Some(slowest) => self.plan_status(slowest, is_forced, now.mono),
             None => self.link.iter_mut().for_each(Link::pause),
         }
-        if let Some(length) = self.link.as_mut().and_then(Link::take_need_for_room) {
-            feedback.make_room(length);
+        if let Some(link) = &mut self.link {
+            link.ask_for_room(|length| feedback.make_room(length));
         }
         done
     }

@@ -1,13 +1,17 @@
-//! [`Link`]: lets the window of an image follow the distance to its sender (docs/internals/udp.md).
+//! [`Link`]: lets the window of an image follow its rate and its distance (docs/internals/udp.md).
 //!
-//! A window of 128 KiB fills a local network. On a longer way the sender would mostly wait for
-//! status messages, so the window becomes a multiple of what arrives in one round trip.
+//! A sender can send one window until it hears that the first of it is consumed. On a near link
+//! that takes as long as the subscribers do, which may wait for a sync. On a far link it takes a
+//! round trip. So the window follows what arrives in that time.
 
 use runtime::Nanos;
 
 /// The largest window, in bytes. It carries 60 MB/s over 30 ms despite loss.
 pub(crate) const WINDOW_MAX: i32 = 8 << 20;
-/// A link with a shorter round trip keeps its first window.
+/// The window of a near link is what arrives in this time. That covers a commit, and limits how far
+/// subscribers can lag.
+const LAG: Nanos = Nanos::from_millis(10);
+/// A link with a shorter round trip is near.
 const FAR: Nanos = Nanos::from_millis(2);
 const ROUND_TRIP_MAX: Nanos = Nanos::from_secs(5);
 const PROBE_INTERVAL: Nanos = Nanos::from_millis(20);
@@ -31,6 +35,8 @@ pub(crate) struct Link {
     window: i64,
     /// The longest receive buffer that was asked for.
     room: i64,
+    /// How much of that the host has granted.
+    granted: i64,
     /// Falls when the link overflows, and rises slowly.
     ceiling: i64,
     round_trip: RoundTrip,
@@ -55,7 +61,7 @@ struct RoundTrip {
     valid_from: Nanos,
 }
 
-/// About one round trip.
+/// About one round trip, or [`LAG`].
 #[derive(Debug, Default)]
 struct Round {
     began: Nanos,
@@ -83,6 +89,7 @@ impl Link {
             max,
             window: base,
             room: base,
+            granted: base,
             ceiling: max,
             round_trip: RoundTrip::unknown(now, now),
             round: Round { began: now, ..Round::default() },
@@ -152,10 +159,19 @@ impl Link {
         let (limit, raised_at) = self.limit;
         self.position = Some(position);
         let Some(distance) = self.distance() else {
-            (self.window, self.limit) = (self.base, (limit.max(position + self.base), now));
+            match self.round_trip.samples >= SAMPLES_MIN {
+                true => self.end_round(LAG, 1, now),
+                false => self.window = self.base,
+            }
+            // A near sender is not paced, so the socket has to hold all that it may send.
+            self.limit = (limit.max(position + self.window.min(self.granted)), now);
             return (self.limit.0 - position).min(self.max) as i32;
         };
-        self.end_round(distance, now);
+        self.end_round(
+            distance,
+            if self.round_trip.has_queue() { GAIN_WITH_QUEUE } else { GAIN },
+            now,
+        );
         let elapsed = (now - raised_at).min(distance);
         let step = (self.window * elapsed.0 / distance.0).min(self.base.max(self.window / 16));
         let wanted = (position + self.window).min(limit + step).max(position + self.base);
@@ -165,14 +181,14 @@ impl Link {
         (self.limit.0 - position).clamp(self.base, self.max) as i32
     }
 
-    /// The length to which the receive buffer should grow, so that a pause of the receiver's thread
-    /// loses nothing.
+    /// Lets the receive buffer grow with the window, so that a pause of the receiver's thread loses
+    /// nothing. `grow` returns the length that the buffer has got.
     #[inline]
-    pub(crate) fn take_need_for_room(&mut self) -> Option<usize> {
-        (self.window > self.room).then(|| {
+    pub(crate) fn ask_for_room(&mut self, grow: impl FnOnce(usize) -> usize) {
+        if self.window > self.room {
             self.room = (2 * self.window).min(self.max);
-            self.room as usize
-        })
+            self.granted = (grow(self.room as usize).min(self.room as usize) as i64).max(self.base);
+        }
     }
 
     /// Without a subscriber there are no offers, so none is due.
@@ -194,9 +210,9 @@ impl Link {
         self.distance().filter(|_| is_behind).map_or(Nanos::MAX, due)
     }
 
-    fn end_round(&mut self, distance: Nanos, now: Nanos) {
+    fn end_round(&mut self, span: Nanos, gain: i64, now: Nanos) {
         let Round { began, arrived, lost, follows_cut } = self.round;
-        if now - began < distance {
+        if now - began < span {
             return;
         }
         let overflows = !follows_cut && lost >= self.step_min() && lost * LOSS_DIVISOR > arrived;
@@ -207,8 +223,7 @@ impl Link {
         .clamp(self.base, self.max);
         self.delivered.rotate_right(1);
         self.delivered[0] =
-            (i128::from(arrived) * i128::from(distance.0) / i128::from((now - began).0)) as i64;
-        let gain = if self.round_trip.has_queue() { GAIN_WITH_QUEUE } else { GAIN };
+            (i128::from(arrived) * i128::from(span.0) / i128::from((now - began).0)) as i64;
         let wanted = gain * self.delivered.into_iter().max().unwrap_or(0);
         self.window = wanted.min(2 * self.window).clamp(self.base, self.ceiling);
         self.round = Round { began: now, follows_cut: overflows, ..Round::default() };
@@ -237,8 +252,27 @@ mod tests {
     }
 
     #[test]
-    fn a_near_link_keeps_its_window_and_a_far_one_gets_the_largest() {
-        assert!(windows(1, 1 << 30, 0).iter().all(|it| *it == BASE.into()));
+    fn a_near_link_gets_what_its_subscriber_consumes_in_a_moment_and_its_socket_holds() {
+        let offered = |bytes_per_milli: i64, buffer: usize| {
+            let (mut link, mut sent, mut consumed) = (Link::new(BASE, WINDOW_MAX, Nanos(0)), 0, 0);
+            let pass = |millis| {
+                let now = Nanos::from_millis(millis);
+                link.on_reply(now, now);
+                let window = i64::from(link.offer(consumed, now));
+                link.ask_for_room(|length| length.min(buffer));
+                link.on_data(consumed + window - sent, 0);
+                (sent, consumed) = (consumed + window, consumed + window.min(bytes_per_milli));
+                window
+            };
+            (0..1_000).map(pass).skip(500).max().unwrap()
+        };
+        assert_eq!(offered(1_000, usize::MAX), BASE.into());
+        assert!((1_000_000..=2_000_000).contains(&offered(100_000, usize::MAX)));
+        assert_eq!(offered(100_000, 200_000), 200_000);
+    }
+
+    #[test]
+    fn a_far_link_gets_the_largest_window() {
         assert_eq!(windows(30, 1 << 30, 0)[10], WINDOW_MAX.into());
     }
 
@@ -260,7 +294,9 @@ mod tests {
         let mut link = Link::new(BASE, WINDOW_MAX, Nanos(0));
         let asked = [BASE, 1 << 20, 2 << 20, 5 << 20, WINDOW_MAX].map(|window| {
             link.window = window.into();
-            link.take_need_for_room()
+            let mut asked = None;
+            link.ask_for_room(|length| *asked.insert(length));
+            asked
         });
         assert_eq!(asked, [None, Some(2 << 20), None, Some(8 << 20), None]);
     }

@@ -156,8 +156,7 @@ fn a_receive_buffer_grows_for_a_burst_and_never_shrinks() {
     let network = OsNetwork::new().unwrap();
     let options = SocketOptions { receive_buffer_length: 4_096, ..SocketOptions::at(loopback(0)) };
     let mut receiver = network.bind(&options).unwrap();
-    receiver.grow_receive_buffer(128 << 10);
-    receiver.grow_receive_buffer(4_096);
+    assert_eq!([128 << 10, 4_096].map(|it| receiver.grow_receive_buffer(it)), [128 << 10; 2]);
     let (mut sender, to) = (network.bind(&options).unwrap(), Some(receiver.local_address()));
     for _ in 0..50 {
         sender.send(&[Outgoing { to, datagrams: &[&[7; 1_000]] }]).unwrap();

@@ -41,7 +41,9 @@ impl Feedback for SentFrames {
         self.0.push(frame.to_vec());
     }
 
-    fn make_room(&mut self, _length: usize) {}
+    fn make_room(&mut self, length: usize) -> usize {
+        length
+    }
 }
 
 type SentDatagrams = Arc<Mutex<Vec<Vec<u8>>>>;
