@@ -64,6 +64,9 @@ runtime::config! {
         /// Snapshots that take longer than this are counted.
         snapshot_threshold: Nanos = Nanos::from_secs(1),
             "aeron.cluster.service.snapshot.threshold";
+        /// How many cores the node may use. 0: those of the machine or its container, shared among
+        /// the members on it.
+        cores: usize = 0, "coracle.cores";
         /// Bytes of events that are kept. Older ones are deleted, a MiB at a time. 0 is no limit.
         feed_size: u64 = 4 << 30, "coracle.feed.size";
         /// For how long events are kept, unless they exceed that size. 0 is no limit.

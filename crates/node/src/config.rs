@@ -7,6 +7,7 @@ use archive_client::secret::{Access, ReadFile, Secret};
 use cluster::authentication::AccessConfig;
 use cluster::config::{CLOCK, Clock};
 use cluster::disk_space::StorageLimit;
+use cluster::members::ClusterMember;
 use runtime::config::{OptionRow, Setting as _, SettingError};
 use runtime::event_log::EventOptions;
 use runtime::identity::Role;
@@ -37,6 +38,8 @@ pub struct Config {
     pub services: Vec<cluster_service::Config>,
     /// Which parts share a thread.
     pub threads: Threads,
+    /// How many cores the node may use: see [`Config::choose_cores`]. 0 counts as one.
+    pub cores: usize,
     /// What a thread does while there is no work.
     pub idle: Idle,
     /// The event log of the process. The program starts it before it launches the node.
@@ -106,10 +109,12 @@ impl Config {
     ) -> Result<(), SettingError> {
         let mut service = cluster_service::Config {
             app_version: self.cluster.app_version.0,
+            cores: self.cores,
             ..cluster_service::Config::default()
         };
         service.set(property, text)?;
-        self.cluster.app_version = SemanticVersion(service.app_version);
+        (self.cluster.app_version, self.cores) =
+            (SemanticVersion(service.app_version), service.cores);
         if property == RESPONSE_STREAM_PROPERTY {
             self.set_response_stream(service.archive_response_stream_id);
         }
@@ -129,7 +134,7 @@ impl Config {
     pub fn derived_values(&self) -> BTreeMap<&'static str, String> {
         let (driver, archive, cluster) = (&self.driver, &self.archive, &self.cluster);
         let mut feed = self.services.first().cloned().unwrap_or_default().values();
-        feed.retain(|(name, _)| name.starts_with("coracle.feed."));
+        feed.retain(|(name, _)| name.starts_with("coracle.feed.") || *name == "coracle.cores");
         let groups = [
             driver.values(),
             archive.events.values(),
@@ -169,6 +174,24 @@ impl Config {
             by_name.entry(row.property).or_insert(row);
         }
         by_name.into_values().collect()
+    }
+
+    /// Unless the option `coracle.cores` is set, shares the `available` cores among the members
+    /// that have the same host as this one.
+    pub fn choose_cores(&mut self, available: usize) {
+        let member = &self.cluster.member;
+        let members = cluster::members::parse(&member.members).unwrap_or_default();
+        let host = |it: &ClusterMember| it.consensus.rsplit_once(':').map(|it| it.0.to_string());
+        let own = members.iter().find(|it| it.id.0 == member.member_id).and_then(host);
+        if self.cores == 0 {
+            self.cores = available / members.iter().filter(|it| host(it) == own).count().max(1);
+        }
+        self.services.iter_mut().for_each(|it| it.cores = self.cores);
+    }
+
+    /// The cores over which the node may spread.
+    pub(crate) fn cores_for_threads(&self) -> usize {
+        if self.threads == Threads::Shared { 1 } else { self.cores }
     }
 
     /// Estimates how many bytes of shared memory a node with these options may need.
@@ -302,6 +325,7 @@ impl Config {
         }
         if let Some(service) = self.services.first() {
             self.cluster.app_version = SemanticVersion(service.app_version);
+            self.cores = service.cores;
             self.set_response_stream(service.archive_response_stream_id);
         }
         self.copy_secret();

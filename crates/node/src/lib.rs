@@ -15,10 +15,12 @@ pub mod echo;
 pub mod encryption;
 pub mod node;
 mod observed_module;
+mod pipeline;
 mod ports;
 pub mod relief;
 mod restarting_module;
 pub mod settings;
+mod stage;
 pub mod standby;
 
 pub use config::Config;

@@ -12,10 +12,6 @@
 //!
 //! Services can also run in processes of their own. If a node has only such services and one of
 //! them ends, the node keeps running and restarts its consensus module (`restarting_module.rs`).
-//!
-//! To step a part means to call its `Agent::do_work` once. The *vital* parts are driver, archive
-//! and consensus module. Other members and clients depend on them, so they must not wait for a busy
-//! service: see [`Relief`].
 
 use std::sync::Arc;
 
@@ -27,12 +23,10 @@ use runtime::{Agent, Halt, Nanos, Now, Ports, Work};
 
 use crate::config::Config;
 use crate::observed_module::{self, Observer};
+use crate::pipeline::{Layout, POLL_INTERVAL};
 use crate::relief::{Relief, SharedState};
 use crate::restarting_module::{ModuleLauncher, RestartingModule, SharedAuthenticator};
-
-/// Maximum number of passes of the driver after the other parts are closed. The driver sends their
-/// last messages in these passes. The limit ends the passes if clients keep the driver busy.
-const FINAL_PASSES_MAX: usize = 64;
+use crate::stage::{self, Part, PartKind, Stage};
 
 /// How long the module may take to end after the termination timeout. A leader waits for other
 /// members until that timeout expires. Then the module syncs its last records and closes its
@@ -88,6 +82,8 @@ pub struct NodeAgents {
     launcher: ModuleLauncher,
     /// How long a leader waits for other members when the cluster shuts down.
     termination_timeout: Nanos,
+    /// Those over which the node may spread.
+    cores: usize,
     observer: Option<Observer>,
 }
 
@@ -134,6 +130,7 @@ pub fn launch(
     config.cluster.is_log_synced = config.is_synced();
     config.remember_encryption_in(&config.cluster.member.directory.clone(), &*ports.files)?;
     let termination_timeout = config.cluster.timeouts.termination_timeout;
+    let cores = config.cores_for_threads();
     let client = |name: &str| client::Config { name: name.to_string(), ..config.client.clone() };
     let (archive_client, module_client) = (client("archive"), client("consensus module"));
     let mut driver = driver::launch(config.driver, ports, now)?;
@@ -175,8 +172,16 @@ pub fn launch(
             }
         }
     }
-    let observer = None;
-    Ok(NodeAgents { driver, archive, module, containers, launcher, termination_timeout, observer })
+    Ok(NodeAgents {
+        driver,
+        archive,
+        module,
+        containers,
+        launcher,
+        termination_timeout,
+        cores,
+        observer: None,
+    })
 }
 
 /// Lets the module tell the other members whether all services of this one accept batches.
@@ -208,7 +213,7 @@ impl NodeAgents {
         self.observer = Some(Box::new(observer));
     }
 
-    /// The whole node as one agent: for few cores, and for simulations.
+    /// The whole node as one agent.
     #[must_use]
     pub fn together(self) -> Node {
         let DriverAgents { sender, receiver, conductor } = self.driver;
@@ -217,8 +222,7 @@ impl NodeAgents {
         let archive = Part::new(PartKind::Archive, Box::new(self.archive));
         let module = module_part(self.module, self.launcher, self.observer, &self.containers);
         let vital = driver.into_iter().chain([archive, module]).collect();
-        let shared = SharedState::new(vital, clients(&self.containers));
-        Node::new("node", shared, containers(self.containers), self.termination_timeout)
+        Node::of_containers("node", vital, self.containers, (self.cores, self.termination_timeout))
     }
 
     /// The node as several agents, for several threads. When one of them ends, the caller has to
@@ -226,9 +230,8 @@ impl NodeAgents {
     #[must_use]
     pub fn apart(self) -> Apart {
         let vital = vec![module_part(self.module, self.launcher, self.observer, &self.containers)];
-        let shared = SharedState::new(vital, clients(&self.containers));
-        let cluster =
-            Node::new("cluster", shared, containers(self.containers), self.termination_timeout);
+        let limits = (self.cores, self.termination_timeout);
+        let cluster = Node::of_containers("cluster", vital, self.containers, limits);
         Apart { cluster, archive: self.archive, driver: self.driver }
     }
 }
@@ -250,88 +253,60 @@ fn module_part(
     Part::new(PartKind::Module, agent)
 }
 
-/// The services' clients of the driver. [`Relief`] steps them while a service is busy, so that the
-/// driver does not remove them.
-fn clients(containers: &[Container]) -> Vec<ServiceClient> {
-    containers.iter().map(Container::client).collect()
-}
-
-fn containers(containers: Vec<Container>) -> Vec<Part> {
-    containers
-        .into_iter()
-        .map(|container| Part::new(PartKind::Container, Box::new(container)))
-        .collect()
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PartKind {
-    Driver,
-    Archive,
-    Module,
-    /// In a standby, the agent that copies the cluster's log and snapshots. A standby has no
-    /// consensus module.
-    Standby,
-    Container,
-}
-
-pub(crate) struct Part {
-    kind: PartKind,
-    pub(crate) agent: Box<dyn Agent>,
-    pub(crate) is_closed: bool,
-}
-
-impl Part {
-    fn new(kind: PartKind, agent: Box<dyn Agent>) -> Self {
-        Self { kind, agent, is_closed: false }
-    }
-
-    fn close(&mut self, now: Now) {
-        if !self.is_closed {
-            self.agent.on_close(now);
-            self.is_closed = true;
-        }
-    }
-
-    fn display_name(&self) -> String {
-        match self.kind {
-            PartKind::Driver => "driver".to_string(),
-            PartKind::Archive => "archive".to_string(),
-            PartKind::Module => "consensus module".to_string(),
-            PartKind::Standby => "standby".to_string(),
-            PartKind::Container => format!("service {}", self.agent.name()),
-        }
-    }
-}
-
 /// A node as one agent, or only its consensus module and services.
 ///
 /// It halts with [`Halt::Terminated`] if the cluster was shut down, and otherwise with
 /// [`Halt::Failed`], which contains the name of the part that failed and the cause.
 pub struct Node {
     name: &'static str,
-    /// The vital parts, which this agent steps before the services: driver, archive and module, or
-    /// only the module.
+    /// The stages that a [`Relief`] can take over.
     shared: Arc<SharedState>,
-    services: Vec<Part>,
-    /// Number of clients of the driver, including those of the node's own parts. `None` before the
-    /// first pass, and if this agent does not step the driver.
+    own: Stage,
+    service_count: usize,
+    /// Number of clients of the driver, including those of the node's own parts. `None` unless the
+    /// last pass has stepped the driver.
     clients: Option<usize>,
+    /// Whether no relief had a stage in the last pass.
+    has_all: bool,
     /// How long the module may take to end after a container has ended.
     module_end_timeout: Nanos,
-    /// The time by which the module has to end; [`Nanos::MAX`] until a container has ended.
-    deadline: Nanos,
+    /// The first container that has ended, and the time by which the module has to end.
+    ended: Option<(String, Nanos)>,
 }
 
 impl Node {
     fn new(
         name: &'static str,
-        shared: SharedState,
-        services: Vec<Part>,
-        termination_timeout: Nanos,
+        (vital, services): (Vec<Part>, Vec<Part>),
+        clients: Vec<ServiceClient>,
+        (cores, termination_timeout): (usize, Nanos),
     ) -> Self {
+        let service_count = services.len();
+        let Layout { own, others, may_spread } = Layout::new(vital, services, cores);
+        let shared = Arc::new(SharedState::new(others, clients, may_spread));
         let module_end_timeout = termination_timeout + MODULE_CLOSING_TIME;
-        let (shared, clients, deadline) = (Arc::new(shared), None, Nanos::MAX);
-        Self { name, shared, services, clients, module_end_timeout, deadline }
+        Self {
+            name,
+            shared,
+            own,
+            service_count,
+            clients: None,
+            has_all: true,
+            module_end_timeout,
+            ended: None,
+        }
+    }
+
+    fn of_containers(
+        name: &'static str,
+        vital: Vec<Part>,
+        containers: Vec<Container>,
+        limits: (usize, Nanos),
+    ) -> Self {
+        let clients = containers.iter().map(Container::client).collect();
+        let services =
+            containers.into_iter().map(|it| Part::new(PartKind::Container, Box::new(it)));
+        Self::new(name, (vital, services.collect()), clients, limits)
     }
 
     /// A [standby](crate::standby) as one agent.
@@ -339,76 +314,39 @@ impl Node {
         driver: Box<dyn Agent>,
         archive: archive::Archive,
         copier: cluster::cluster_backup::ClusterBackup,
-        services: Vec<Container>,
+        (services, cores): (Vec<Container>, usize),
     ) -> Self {
         let vital = vec![
             Part::new(PartKind::Driver, driver),
             Part::new(PartKind::Archive, Box::new(archive)),
             Part::new(PartKind::Standby, Box::new(copier)),
         ];
-        Self::new(
-            "standby",
-            SharedState::new(vital, clients(&services)),
-            containers(services),
-            Nanos(0),
-        )
+        Self::of_containers("standby", vital, services, (cores, Nanos(0)))
     }
 
-    /// Returns a handle with which a second thread steps the vital parts while a service keeps the
-    /// node's thread busy.
+    /// The handles with which further threads step the stages of this node. It also works without.
     #[must_use]
-    pub fn relief(&self) -> Relief {
-        Relief::new(&self.shared)
-    }
-
-    /// Called when a container has halted. If the cluster has terminated it, closes the container
-    /// and gives the module some time to end too. Otherwise returns the error that ends the node.
-    fn on_service_halt(&mut self, index: usize, halt: Halt, now: Now) -> Result<(), Halt> {
-        let part = &mut self.services[index];
-        if halt != Halt::Terminated {
-            return Err(node_halt(part, halt));
-        }
-        part.agent.on_close(now);
-        part.is_closed = true;
-        self.deadline = self.deadline.min(now.mono + self.module_end_timeout);
-        Ok(())
+    pub fn reliefs(&self) -> Vec<Relief> {
+        Relief::all(&self.shared)
     }
 
     /// Steps the driver's sender again, so that the messages of this pass do not wait for the next
     /// pass.
-    fn step_sender_again(&self, now: Now) -> Result<Work, Halt> {
-        match self.shared.lock().parts.first_mut() {
-            Some(sender) if sender.kind == PartKind::Driver && !sender.is_closed => {
-                sender.agent.do_work(now).map_err(|halt| node_halt(sender, halt))
-            }
-            _ => Ok(Work::NONE),
-        }
+    fn step_sender_again(&self, is_spread: bool, now: Now) -> Result<Work, Halt> {
+        let stage = self.shared.slots[0].claim(is_spread);
+        let stage = stage.filter(|it| it.parts[0].kind == PartKind::Driver);
+        stage.map_or(Ok(Work::NONE), |mut it| it.step(1, now))
     }
 
     /// Fails if a container has ended and the module has not ended in time.
-    fn check_deadline(&self, now: Now) -> Result<(), Halt> {
-        let ended = self.services.iter().find(|part| part.is_closed);
-        match ended {
-            Some(part) if now.mono >= self.deadline => {
-                let display_name = part.display_name();
-                Err(Halt::Failed(format!(
-                    "{display_name} ended, but the consensus module is still running"
-                )))
-            }
-            _ => Ok(()),
+    fn check_deadline(&self, work: Work, now: Now) -> Result<Work, Halt> {
+        match &self.ended {
+            Some((name, deadline)) if now.mono >= *deadline => Err(Halt::Failed(format!(
+                "{name} ended, but the consensus module is still running"
+            ))),
+            Some((_, deadline)) => Ok(work.due(*deadline)),
+            None => Ok(work),
         }
-    }
-}
-
-/// The [`Halt`] of the node after this part has halted.
-fn node_halt(part: &Part, halt: Halt) -> Halt {
-    match (part.kind, halt) {
-        (PartKind::Module | PartKind::Standby, Halt::Terminated) => Halt::Terminated,
-        (_, Halt::Terminated) => {
-            Halt::Failed(format!("{} ended before the node", part.display_name()))
-        }
-        (_, Halt::Failed(cause)) => Halt::Failed(format!("{}: {cause}", part.display_name())),
-        (_, halt @ (Halt::RestartNeeded | Halt::Overtaken)) => halt,
     }
 }
 
@@ -418,137 +356,102 @@ impl Agent for Node {
     }
 
     fn on_start(&mut self, now: Now) -> Result<(), Halt> {
-        for part in &mut self.shared.lock().parts {
-            let started = part.agent.on_start(now);
-            started.map_err(|halt| node_halt(part, halt))?;
-        }
-        for index in 0..self.services.len() {
-            let started = self.services[index].agent.on_start(now);
-            started.or_else(|halt| self.on_service_halt(index, halt, now))?;
-        }
-        Ok(())
+        self.shared.slots.iter().try_for_each(|it| it.lock().start(now))?;
+        self.own.start(now)
     }
 
     fn do_work(&mut self, now: Now) -> Result<Work, Halt> {
-        let mut work = Work::NONE.due(self.deadline);
-        let mut vital = self.shared.begin_pass();
-        if let Some((index, halt)) = vital.halted.take() {
-            return Err(node_halt(&vital.parts[index], halt));
-        }
-        for part in &mut vital.parts {
-            let done = part.agent.do_work(now);
-            work = work.and(done.map_err(|halt| node_halt(part, halt))?);
-        }
-        self.clients = vital.parts.iter().find_map(|part| part.agent.clients());
-        drop(vital);
-        for index in 0..self.services.len() {
-            let part = &mut self.services[index];
-            if part.is_closed {
-                continue;
+        let Self { shared, own, ended, module_end_timeout, .. } = self;
+        shared.begin_pass();
+        let (is_spread, mut work) = (shared.is_spread(now.mono), Work::NONE);
+        let (mut clients, mut has_all) = (None, true);
+        let mut step = |stage: Option<&mut Stage>| {
+            let Some(stage) = stage else {
+                has_all = false;
+                return Ok(());
+            };
+            work = work.and(stage.step(usize::MAX, now)?);
+            clients = clients.or_else(|| stage.parts.iter().find_map(|it| it.agent.clients()));
+            if let Some(part) = stage.parts.iter().find(|it| it.is_closed) {
+                ended.get_or_insert_with(|| (part.display_name(), now.mono + *module_end_timeout));
             }
-            match part.agent.do_work(now) {
-                Ok(done) => work = work.and(done),
-                Err(halt) => self.on_service_halt(index, halt, now)?,
-            }
-        }
+            Ok::<_, Halt>(())
+        };
+        let (vital, services) =
+            shared.slots.split_at(shared.slots.partition_point(|it| !it.has_services));
+        vital.iter().try_for_each(|it| step(it.claim(is_spread).as_deref_mut())).map_err(
+            |halt| {
+                // The module fails if a service has, and only the service knows why.
+                let cause = || services.iter().find_map(|it| it.lock().halted.clone());
+                matches!(halt, Halt::Failed(_)).then(cause).flatten().unwrap_or(halt)
+            },
+        )?;
+        step(Some(own))?;
+        services.iter().try_for_each(|it| step(it.claim(is_spread).as_deref_mut()))?;
+        (self.clients, self.has_all) = (clients, has_all);
+        self.shared.on_pass(&mut self.own, work, now.mono);
         if work.done > 0 {
-            work = work.and(self.step_sender_again(now)?);
+            work = work.and(self.step_sender_again(is_spread, now)?);
         }
-        self.check_deadline(now)?;
-        Ok(work.due(self.deadline))
+        if !has_all {
+            // A further service may be busy on its own thread while no other relief is at work.
+            work = work.and(self.shared.step_clients(now)).due(now.mono + POLL_INTERVAL);
+        }
+        self.check_deadline(work, now)
     }
 
     /// Number of clients of the driver, without those of the archive, the consensus module and the
     /// containers.
     fn clients(&self) -> Option<usize> {
-        Some(self.clients?.saturating_sub(2 + self.services.len()))
+        Some(self.clients.filter(|_| self.has_all)?.saturating_sub(2 + self.service_count))
     }
 
     fn is_called(&self) -> bool {
         // Checks whether a client's request is waiting. Only the driver's conductor gets such
         // requests. It is the only part whose `clients` returns a number.
-        let vital = self.shared.lock();
-        let mut parts = vital.parts.iter().filter(|part| part.agent.clients().is_some());
-        parts.any(|part| part.agent.is_called())
+        let is_called = |it: &Part| it.agent.clients().is_some() && it.agent.is_called();
+        let mut vital = self.shared.slots.iter().filter(|it| !it.has_services);
+        vital.any(|slot| slot.claim(false).is_none_or(|it| it.parts.iter().any(is_called)))
+    }
+
+    fn reads_sockets(&self) -> bool {
+        self.has_all
     }
 
     fn on_close(&mut self, now: Now) {
-        self.services.iter_mut().rev().for_each(|part| part.close(now));
-        // Begins a new pass, because `Relief` then stops stepping the parts.
-        close_vital_parts(&mut self.shared.begin_pass().parts, now);
-    }
-}
-
-/// Closes the consensus module, the archive and the driver, in this order.
-pub(crate) fn close_vital_parts(parts: &mut [Part], now: Now) {
-    let (mut driver, others): (Vec<_>, Vec<_>) =
-        parts.iter_mut().partition(|part| part.kind == PartKind::Driver);
-    others.into_iter().rev().for_each(|part| part.close(now));
-    // The driver still has to send the last messages of the other parts.
-    for _ in 0..FINAL_PASSES_MAX {
-        let running = driver.iter_mut().filter(|part| !part.is_closed);
-        let results = running.map(|part| part.agent.do_work(now));
-        if results.fold(0, |done, work| done + work.map_or(0, |work| work.done)) == 0 {
-            break;
+        for slot in self.shared.slots.iter().rev().filter(|it| it.has_services) {
+            stage::close([&mut *slot.lock()].into_iter(), now);
         }
+        stage::close([&mut self.own].into_iter(), now);
+        self.shared.close_vital_parts(now);
     }
-    driver.into_iter().rev().for_each(|part| part.close(now));
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
-
     use super::*;
+    use crate::stage::tests::{Log, part};
 
-    type Log = Arc<Mutex<Vec<&'static str>>>;
-
-    /// An agent that halts in its first pass if `halt` is set, and logs its name when it is closed.
-    /// The agent with the name `busy` logs each pass, and always has work. The agent with the name
-    /// `conductor` reports 4 clients of the driver.
-    struct ScriptedAgent {
-        name: &'static str,
-        halt: Option<Halt>,
-        log: Log,
-    }
-
-    impl Agent for ScriptedAgent {
-        fn name(&self) -> &str {
-            self.name
-        }
-
-        fn do_work(&mut self, _now: Now) -> Result<Work, Halt> {
-            if self.name == "busy" {
-                self.log.lock().unwrap().push("works");
-                return Ok(Work::done(1));
-            }
-            self.halt.clone().map_or(Ok(Work::NONE), Err)
-        }
-
-        fn clients(&self) -> Option<usize> {
-            (self.name == "conductor").then_some(4)
-        }
-
-        fn on_close(&mut self, _now: Now) {
-            self.log.lock().unwrap().push(self.name);
-        }
-    }
-
-    /// A node in which the part with the name `halting` halts in its first pass, with the result
-    /// `halt`.
-    fn node(halting: &str, halt: &Halt) -> (Node, Log) {
+    /// A node with two services, in which the part with the name `halting` halts in its first pass.
+    fn node_on(
+        cores: usize,
+        [driver, second]: [&'static str; 2],
+        halting: &str,
+        halt: &Halt,
+    ) -> (Node, Log) {
         let log = Log::default();
-        let part = |kind, name| {
-            let halt = (name == halting).then(|| halt.clone());
-            Part::new(kind, Box::new(ScriptedAgent { name, halt, log: Arc::clone(&log) }))
-        };
+        let part = |kind, name| part(kind, name, (name == halting).then(|| halt.clone()), &log);
         let vital = vec![
-            part(PartKind::Driver, "driver"),
+            part(PartKind::Driver, driver),
             part(PartKind::Archive, "archive"),
             part(PartKind::Module, "module"),
         ];
-        let services = vec![part(PartKind::Container, "one"), part(PartKind::Container, "two")];
-        (Node::new("node", SharedState::new(vital, Vec::new()), services, Nanos(100)), log)
+        let services = vec![part(PartKind::Container, "one"), part(PartKind::Container, second)];
+        (Node::new("node", (vital, services), Vec::new(), (cores, Nanos(100))), log)
+    }
+
+    fn node(halting: &str, halt: &Halt) -> (Node, Log) {
+        node_on(1, ["driver", "two"], halting, halt)
     }
 
     fn at(nanos: i64) -> Now {
@@ -557,29 +460,31 @@ mod tests {
 
     #[test]
     fn the_node_ends_with_its_module_and_closes_services_first() {
-        let (mut node, log) = node("module", &Halt::Terminated);
-        assert_eq!(node.do_work(at(0)), Err(Halt::Terminated));
-        node.on_close(at(0));
-        assert_eq!(*log.lock().unwrap(), ["two", "one", "module", "archive", "driver"]);
+        for cores in [1, 16] {
+            let (mut node, log) = node_on(cores, ["driver", "two"], "module", &Halt::Terminated);
+            assert_eq!(node.do_work(at(0)), Err(Halt::Terminated));
+            node.on_close(at(0));
+            assert_eq!(*log.lock().unwrap(), ["two", "one", "module", "archive", "driver"]);
+        }
     }
 
     #[test]
     fn relief_steps_the_vital_parts_and_reports_their_end_to_the_node() {
         let failed = Halt::Failed("disk full".to_string());
         let (mut node, _) = node("archive", &failed);
-        let relief = node.relief();
+        let relief = node.reliefs().remove(0);
         assert_eq!(relief.passes(), Some(0));
         assert_eq!(relief.step(1, at(0)), None, "the node's thread has not begun this pass");
         assert_eq!(relief.step(0, at(0)), None, "the archive has halted");
         let expected = Halt::Failed("archive: disk full".to_string());
         assert_eq!(node.do_work(at(0)), Err(expected));
         node.on_close(at(0));
-        assert_eq!(relief.step(2, at(0)), None, "the node is closed");
+        assert_eq!(relief.step(1, at(0)), None, "the node is closed");
         drop(node);
         assert_eq!(relief.passes(), None);
 
         let (mut node, _) = self::node("none", &failed);
-        let relief = node.relief();
+        let relief = node.reliefs().remove(0);
         assert_eq!(relief.step(0, at(0)), Some(Work::NONE));
         assert_eq!(node.do_work(at(0)), Ok(Work::NONE));
         assert_eq!(relief.step(0, at(0)), None, "the node's thread has begun another pass");
@@ -587,12 +492,44 @@ mod tests {
     }
 
     #[test]
+    fn a_loaded_node_leaves_its_stages_to_the_reliefs_only_if_it_has_the_cores() {
+        let millis = |it: i64| at(it * 1_000_000);
+        for (cores, spreads) in [(3, false), (16, true)] {
+            let (mut node, log) = node_on(cores, ["busy", "two"], "none", &Halt::Terminated);
+            let reliefs = node.reliefs();
+            assert!((0..=50).all(|it| node.do_work(millis(it)).is_ok()));
+            assert!(reliefs.iter().all(|it| it.step(0, millis(50)).is_some() == spreads));
+            log.lock().unwrap().clear();
+            let work = node.do_work(millis(51)).unwrap();
+            assert_eq!([log.lock().unwrap().is_empty(), !node.reads_sockets()], [spreads; 2]);
+            assert_eq!(work.next_deadline == millis(51).mono + POLL_INTERVAL, spreads);
+            // No thread has been busy since.
+            assert!(reliefs.iter().all(|it| it.step(0, millis(2_000)).is_none()));
+            assert_eq!(node.do_work(millis(2_000)), Ok(Work::done(2)));
+        }
+    }
+
+    #[test]
+    fn a_panic_on_the_thread_of_a_relief_ends_the_node_and_closes_only_other_stages() {
+        let (mut node, log) = node_on(16, ["driver", "broken"], "none", &Halt::Terminated);
+        let relief = node.reliefs().pop().unwrap();
+        assert!(relief.has_services() && relief.step(0, at(0)).is_none());
+        assert_eq!(node.do_work(at(0)), Err(Halt::Failed("panicked: a broken invariant".into())));
+        node.on_close(at(0));
+        assert_eq!(*log.lock().unwrap(), ["one", "module", "archive", "driver"]);
+    }
+
+    #[test]
+    fn a_service_that_has_failed_on_its_own_thread_is_the_cause_of_the_end() {
+        let (mut node, _) =
+            node_on(16, ["driver", "module"], "module", &Halt::Failed("lost".into()));
+        assert_eq!(node.reliefs().pop().unwrap().step(0, at(0)), None);
+        assert_eq!(node.do_work(at(0)), Err(Halt::Failed("service module: lost".into())));
+    }
+
+    #[test]
     fn messages_of_a_pass_are_sent_in_the_same_pass() {
-        let log = Log::default();
-        let sender = ScriptedAgent { name: "busy", halt: None, log: Arc::clone(&log) };
-        let vital = vec![Part::new(PartKind::Driver, Box::new(sender))];
-        let shared = SharedState::new(vital, Vec::new());
-        let mut node = Node::new("node", shared, Vec::new(), Nanos(100));
+        let (mut node, log) = node_on(1, ["busy", "two"], "none", &Halt::Terminated);
         assert_eq!(node.do_work(at(0)), Ok(Work::done(2)));
         assert_eq!(*log.lock().unwrap(), ["works", "works"]);
     }
@@ -600,13 +537,10 @@ mod tests {
     #[test]
     fn the_client_count_excludes_the_parts_of_the_node() {
         let clients = |names: &[&'static str], services| {
-            let part = |&name| -> Box<dyn Agent> {
-                Box::new(ScriptedAgent { name, halt: None, log: Log::default() })
-            };
-            let vital = names.iter().map(|name| Part::new(PartKind::Driver, part(name))).collect();
-            let services = (0..services).map(|_| Part::new(PartKind::Container, part(&"service")));
-            let shared = SharedState::new(vital, Vec::new());
-            let mut node = Node::new("node", shared, services.collect(), Nanos(100));
+            let part = |kind, name| part(kind, name, None, &Log::default());
+            let vital = names.iter().map(|name| part(PartKind::Driver, name)).collect();
+            let services = (0..services).map(|_| part(PartKind::Container, "service")).collect();
+            let mut node = Node::new("node", (vital, services), Vec::new(), (1, Nanos(100)));
             assert_eq!(node.do_work(at(0)), Ok(Work::NONE));
             node.clients()
         };

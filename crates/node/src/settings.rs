@@ -49,11 +49,25 @@ pub enum Profile {
 /// Which parts of a node share a thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Threads {
-    /// One thread for all parts: best on few cores.
+    /// One thread for all parts. Under load they get further ones, as far as there are cores.
     #[default]
+    Auto,
+    /// One thread for all parts, also under load.
     Shared,
     /// Separate threads for the driver, for the archive, and for consensus module and services.
     Dedicated,
+}
+
+impl Threads {
+    /// The word for this value in configurations.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Shared => "shared",
+            Self::Dedicated => "dedicated",
+        }
+    }
 }
 
 /// What a thread does while there is no work.
@@ -124,7 +138,9 @@ impl_from_str! {
     Profile: "safe, aeron-defaults" {
         "safe" => Safe, "aeron-defaults" => Reference
     }
-    Threads: "shared, dedicated" { "shared" => Shared, "dedicated" => Dedicated }
+    Threads: "auto, shared, dedicated" {
+        "auto" => Auto, "shared" => Shared, "dedicated" => Dedicated
+    }
     Idle: "wait, eager-wait, backoff, yield, spin" {
         "wait" => Wait, "eager-wait" => Rest, "backoff" => Backoff, "yield" => Yield,
         "spin" => Spin
@@ -223,7 +239,7 @@ impl Settings {
             member_id,
             members,
             profile: Profile::Safe,
-            threads: Threads::Shared,
+            threads: Threads::Auto,
             idle: Idle::Wait,
             term_length: None,
             services: vec![String::new()],

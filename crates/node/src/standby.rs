@@ -79,6 +79,7 @@ pub fn launch(
     let (member, client) = (config.cluster.clone(), config.client.clone());
     let service_options = std::mem::take(&mut config.services);
     let authenticator = config.cluster_access.authenticator();
+    let cores = config.cores_for_threads();
     let (driver, archive, copier) = backup::launch_parts(config, options, report, ports, now)?;
     let mut copier = copier.with_services(&member);
     let (mut containers, mut failure) = (Vec::new(), None);
@@ -92,7 +93,7 @@ pub fn launch(
             Err(cause) => failure = Some(cause.into()),
         }
     }
-    let mut standby = Node::standby(driver, archive, copier, containers);
+    let mut standby = Node::standby(driver, archive, copier, (containers, cores));
     if let Some(cause) = failure {
         standby.on_close(now);
         return Err(cause);

@@ -143,6 +143,7 @@ pub fn run(
                 timed_yield(&mut crowding);
                 IdleAction::Continue
             }
+            IdleAction::Wait(span) if !invoker.reads_sockets() => IdleAction::Park(span),
             action => action,
         };
         perform(action, network);
@@ -152,7 +153,7 @@ pub fn run(
 }
 
 /// Yields, and returns how long the thread has waited for its core.
-fn timed_yield(crowding: &mut Crowding) -> Nanos {
+pub fn timed_yield(crowding: &mut Crowding) -> Nanos {
     let began = now_mono();
     thread::yield_now();
     let ended = now_mono();
@@ -208,6 +209,12 @@ pub fn perform(action: IdleAction, network: &dyn Network) {
         IdleAction::Park(span) => sleep(span),
         IdleAction::Wait(span) => network.wait(span),
     }
+}
+
+/// The cores that this process may use, within the limits of its container.
+#[must_use]
+pub fn cores() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// Blocks the calling thread for this span.

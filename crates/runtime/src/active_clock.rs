@@ -124,6 +124,10 @@ impl<A: Agent> Agent for ActiveClockAgent<A> {
         self.agent.is_called()
     }
 
+    fn reads_sockets(&self) -> bool {
+        self.agent.reads_sockets()
+    }
+
     fn on_close(&mut self, now: Now) {
         let now = self.read(now).0;
         self.agent.on_close(now);

@@ -104,6 +104,12 @@ pub trait Agent: Send {
         true
     }
 
+    /// False while another thread reads the sockets. The runner then does not wait on them, because
+    /// each wait would end at once until that thread has had a core.
+    fn reads_sockets(&self) -> bool {
+        true
+    }
+
     /// Called once after the last pass, also if the agent stopped because of an error. Not called
     /// when the process is killed, so other processes must not depend on what this function does.
     fn on_close(&mut self, now: Now) {
@@ -130,6 +136,10 @@ impl<A: Agent + ?Sized> Agent for Box<A> {
 
     fn is_called(&self) -> bool {
         (**self).is_called()
+    }
+
+    fn reads_sockets(&self) -> bool {
+        (**self).reads_sockets()
     }
 
     fn on_close(&mut self, now: Now) {

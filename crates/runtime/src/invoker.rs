@@ -53,6 +53,12 @@ impl Invoker {
         self.agent.is_called()
     }
 
+    /// See [`Agent::reads_sockets`].
+    #[must_use]
+    pub fn reads_sockets(&self) -> bool {
+        self.agent.reads_sockets()
+    }
+
     /// Runs one pass. The first call also starts the agent. If the agent stops, it is closed, which
     /// counts as work. Once the agent is closed, this method does nothing.
     pub fn step(&mut self, now: Now) -> Work {

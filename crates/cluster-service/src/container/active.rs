@@ -477,7 +477,8 @@ impl Active {
         let limit = Position(self.commit.get() + self.beyond_commit);
         let began =
             (self.is_typed && limit > reader.position()).then(|| cycle.ports.files.io_time());
-        let progress = reader.poll(limit, cycle.host, cycle.link, cycle.handle)?;
+        let progress =
+            reader.poll(limit, cycle.host, cycle.link, (cycle.handle, &*cycle.ports.files))?;
         if let Some(began) = began {
             cycle.host.busy_time = cycle.host.busy_time + (cycle.ports.files.io_time() - began);
         }

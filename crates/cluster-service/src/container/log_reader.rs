@@ -5,6 +5,7 @@
 //! ```
 
 use client::{Action, Handle, Image, ImageAssembler, Pending, Subscription};
+use runtime::files::Files;
 use runtime::{Nanos, Now};
 use wire::cluster::ingress::payload_length_max;
 use wire::cluster::log::ClusterActionRequest;
@@ -17,6 +18,10 @@ use crate::link::{LogToJoin, ModuleLink};
 
 /// Maximum number of fragments read in one pass.
 const FRAGMENT_LIMIT: usize = 512;
+/// A pass ends after about this time, because the other parts of the node may share its thread.
+const PASS_TIME: Nanos = Nanos::from_millis(1);
+/// Quick events are not worth a look at the clock each.
+const EVENTS_PER_LOOK: u32 = 16;
 /// Time until a refused subscription is requested again.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(20);
 /// A module names only a stream that exists, and the driver reports its image together with the
@@ -47,13 +52,14 @@ impl IncompleteMessage {
         (image, limit): (&mut Image, Position),
         host: &mut Host,
         link: &mut ModuleLink,
-        handle: &Handle,
+        (handle, files): (&Handle, &dyn Files),
     ) -> Result<Progress, String> {
         if self.position != image.position() {
             self.assembler = ImageAssembler::new();
         }
         set_term_length(image, host, link, handle);
-        let progress = read_events((image, &mut self.assembler), limit, host, link, handle)?;
+        let progress =
+            read_events((image, &mut self.assembler), limit, host, link, (handle, files))?;
         self.position = image.position();
         host.on_read_to(self.position);
         Ok(progress)
@@ -257,7 +263,7 @@ impl LogReader {
         limit: Position,
         host: &mut Host,
         link: &mut ModuleLink,
-        handle: &Handle,
+        (handle, files): (&Handle, &dyn Files),
     ) -> Result<Progress, String> {
         let bound = limit.min(self.join.max_position);
         self.subscription.update();
@@ -270,7 +276,7 @@ impl LogReader {
         if self.image_position.is_none() {
             set_term_length(image, host, link, handle);
         }
-        let mut progress = read_events((image, assembler), bound, host, link, handle)?;
+        let mut progress = read_events((image, assembler), bound, host, link, (handle, files))?;
         let position = image.position();
         self.image_position = Some(position);
         let has_ended = position >= self.join.max_position || image.is_end_of_stream();
@@ -293,9 +299,9 @@ fn read_events(
     bound: Position,
     host: &mut Host,
     link: &mut ModuleLink,
-    handle: &Handle,
+    (handle, files): (&Handle, &dyn Files),
 ) -> Result<Progress, String> {
-    let mut progress = Progress::default();
+    let (mut progress, mut pass) = (Progress::default(), Pass::default());
     if host.ahead.takes() {
         progress.fragments = read_ahead((image, assembler), bound, host);
         return Ok(progress);
@@ -304,6 +310,7 @@ fn read_events(
     progress.fragments = image.bounded_controlled_poll(bound, FRAGMENT_LIMIT, |fragment| {
         assembler.on_fragment_controlled(fragment, |message| {
             match handle_event(host, link, message.payload(), message.position(), handle) {
+                Ok(Flow::Continue) if pass.is_over(|| files.io_time()) => Action::Break,
                 // The module reads the position after each event, to tell a slow service from
                 // one that hangs.
                 Ok(Flow::Continue) => Action::Commit,
@@ -342,18 +349,37 @@ fn read_ahead(
 pub(super) fn execute_due(
     host: &mut Host,
     link: &mut ModuleLink,
-    handle: &Handle,
+    (handle, files): (&Handle, &dyn Files),
 ) -> Result<Progress, String> {
-    let mut progress = Progress::default();
+    let (mut progress, mut pass) = (Progress::default(), Pass::default());
     while progress.fragments < FRAGMENT_LIMIT && host.ahead.has_due() {
         progress.fragments += 1;
         let flow = after_event(host.execute_next(handle)?, host, link)?;
-        if !matches!(flow, Flow::Continue) {
+        if !matches!(flow, Flow::Continue) || pass.is_over(|| files.io_time()) {
             progress.is_snapshot_due = matches!(flow, Flow::Snapshot);
             break;
         }
     }
     Ok(progress)
+}
+
+/// Times a pass from the end of its first event, so that one without events reads no clock.
+#[derive(Default)]
+struct Pass {
+    events: u32,
+    end: Option<Nanos>,
+}
+
+impl Pass {
+    /// Called after each event.
+    #[inline]
+    fn is_over(&mut self, clock: impl FnOnce() -> Nanos) -> bool {
+        self.events += 1;
+        (self.events.is_power_of_two() || self.events.is_multiple_of(EVENTS_PER_LOOK)) && {
+            let now = clock();
+            now >= *self.end.get_or_insert(now + PASS_TIME)
+        }
+    }
 }
 
 /// How a pass continues after an event.
@@ -393,4 +419,18 @@ fn after_event(
     }
     let (_, is_flushed) = link.flush(&mut host.requests)?;
     Ok(if is_flushed { Flow::Continue } else { Flow::Pause })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_has_few_slow_events_and_many_quick_ones() {
+        let events = |micros: i64| {
+            let mut pass = Pass::default();
+            (1..).find(|count| pass.is_over(|| Nanos::from_micros(count * micros)))
+        };
+        assert_eq!([5_000, 500, 1].map(events), [2, 4, 1_008].map(Some));
+    }
 }

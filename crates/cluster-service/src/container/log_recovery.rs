@@ -91,7 +91,8 @@ impl LogRecovery {
             Step::Read(playback) => {
                 let mut progress = Ok(Progress::default());
                 let work = playback.poll((config, handle), pending_errors, now, |image| {
-                    progress = incomplete.read_on((image, end), host, link, handle);
+                    progress =
+                        incomplete.read_on((image, end), host, link, (handle, &*ports.files));
                 });
                 if playback.is_complete() {
                     self.step = Step::Done;

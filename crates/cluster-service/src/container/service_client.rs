@@ -1,9 +1,13 @@
 //! [`ServiceClient`]: the Aeron client of a container. A second thread can step this client.
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use client::{Client, ClientError};
-use runtime::{Now, Work};
+use runtime::{Nanos, Now, Work};
+
+/// A container that has not stepped its client for this long is busy.
+const BUSY_TIME: Nanos = Nanos::from_millis(50);
 
 /// A container's client of the driver. Clones refer to the same client.
 ///
@@ -14,6 +18,8 @@ use runtime::{Now, Work};
 #[derive(Clone, Default)]
 pub struct ServiceClient {
     state: Arc<Mutex<State>>,
+    /// The time of the container's last pass.
+    stepped_at: Arc<AtomicI64>,
 }
 
 #[derive(Default)]
@@ -28,12 +34,22 @@ impl ServiceClient {
         self.lock().client = Some(client);
     }
 
-    /// Runs one pass of the client: see [`Client::do_work`]. Does nothing until the container has
-    /// prepared its streams.
+    pub(crate) fn do_work(&self, now: Now) -> Result<Work, ClientError> {
+        self.stepped_at.store(now.mono.0, Ordering::Relaxed);
+        self.step(now)
+    }
+
+    /// For another thread: runs one pass of the client while the container is busy. Does nothing
+    /// until the container has prepared its streams.
     ///
     /// # Errors
     /// The client has ended. The container gets the same error in its next pass, and halts.
-    pub fn do_work(&self, now: Now) -> Result<Work, ClientError> {
+    pub fn relieve(&self, now: Now) -> Result<Work, ClientError> {
+        let is_busy = now.mono - Nanos(self.stepped_at.load(Ordering::Relaxed)) >= BUSY_TIME;
+        if is_busy { self.step(now) } else { Ok(Work::NONE) }
+    }
+
+    fn step(&self, now: Now) -> Result<Work, ClientError> {
         let mut state = self.lock();
         // A node steps several containers on one thread, and reads `now` once for all of them. If
         // the service of an earlier container took long, `now` is old, and the second thread has

@@ -92,6 +92,12 @@ impl Flush {
         *lock(&self.pin) = from.pin();
     }
 
+    /// Whether it could be written now, without waiting for another.
+    pub(super) fn is_ready(&self) -> bool {
+        let has_parent = |it: &Input| it.parent.as_ref().is_none_or(|it| it.version().is_some());
+        self.input.try_lock().is_ok_and(|it| it.as_ref().is_some_and(has_parent))
+    }
+
     /// Writes the version unless it is there. Blocks. After an error it may be called again.
     pub(crate) fn run(&self) -> io::Result<Arc<dyn Version>> {
         let mut input = lock(&self.input);

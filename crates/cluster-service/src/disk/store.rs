@@ -252,6 +252,17 @@ impl Store {
         Some((flushes.front()?.0.upgrade()?, flushes.iter().map(|(_, bytes)| bytes).sum()))
     }
 
+    /// The oldest flush that can run beside those that `is_running` names. Those of one map keep
+    /// their order, and so their files.
+    pub(crate) fn next_beside(
+        &self,
+        is_running: impl Fn(&Weak<Flush>) -> bool,
+    ) -> Option<Arc<Flush>> {
+        let flushes = &lock(self.queue.as_ref()?).flushes;
+        let others = flushes.iter().filter(|(it, _)| !is_running(it));
+        others.filter_map(|(it, _)| it.upgrade()).find(|it| it.is_ready())
+    }
+
     /// Tells the memory of the buffers that belong to no map of the state yet. Otherwise the brake
     /// would take the seal of one for a large change, and stop the service for a second.
     pub fn note_prepared(&self, bytes: usize) {

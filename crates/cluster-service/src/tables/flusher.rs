@@ -1,6 +1,7 @@
 //! [`Flusher`]: runs the flushes of a service in the background, and slows it down if they lag.
 
 use std::io;
+use std::sync::{Arc, Weak};
 
 use runtime::background::Background;
 use runtime::snapshot_files::Task;
@@ -8,16 +9,25 @@ use runtime::{Nanos, Ports, Work};
 
 use super::adoption::Adoption;
 use super::brake::Brake;
+use crate::disk::flush::Flush;
 use crate::host::Host;
 
 const POLL_INTERVAL: Nanos = Nanos::from_millis(1);
 const RETRY_INTERVAL: Nanos = Nanos::from_secs(1);
+const CORES_PER_LANE: usize = 3;
+/// Each merge has buffers of its own, which the bound on memory has to cover.
+const LANES_MAX: usize = 4;
+
+/// A thread of the pool, and its flush.
+struct Lane {
+    queue: Box<dyn Background>,
+    task: Option<(Task<()>, Weak<Flush>)>,
+}
 
 pub(super) struct Flusher {
-    pub(super) queue: Box<dyn Background>,
+    lanes: Vec<Lane>,
     /// Frees memory and deletes files.
     disposal: Box<dyn Background>,
-    task: Option<Task<()>>,
     retry_at: Nanos,
     pub(super) brake: Brake,
     pub(super) backlog: usize,
@@ -25,10 +35,23 @@ pub(super) struct Flusher {
 }
 
 impl Flusher {
-    pub(super) fn new(ports: &Ports) -> Self {
-        let (queue, disposal, retry_at) = (ports.background(), ports.background(), Nanos(i64::MIN));
-        let (task, brake, backlog, failure) = Default::default();
-        Self { queue, disposal, task, retry_at, brake, backlog, failure }
+    pub(super) fn new(ports: &Ports, cores: usize) -> Self {
+        let lane = |_| Lane { queue: ports.background(), task: None };
+        let lanes = (0..(cores / CORES_PER_LANE).clamp(1, LANES_MAX)).map(lane).collect();
+        let (brake, backlog, failure) = Default::default();
+        Self {
+            lanes,
+            disposal: ports.background(),
+            retry_at: Nanos(i64::MIN),
+            brake,
+            backlog,
+            failure,
+        }
+    }
+
+    /// For other work on the trees.
+    pub(super) fn queue(&mut self) -> &mut dyn Background {
+        &mut *self.lanes[0].queue
     }
 
     /// It has done work if a flush has ended.
@@ -38,19 +61,24 @@ impl Flusher {
         errors: &mut Vec<String>,
         now: Nanos,
     ) -> Work {
-        let result = self.task.as_ref().and_then(|it| it.poll().transpose());
-        let work = Work::done(usize::from(result.is_some()));
-        if let Some(result) = result {
+        let mut work = Work::NONE;
+        for lane in &mut self.lanes {
+            let Some(result) = lane.task.as_ref().and_then(|it| it.0.poll().transpose()) else {
+                continue;
+            };
             // Damage makes the service start again.
             let is_damage =
                 |it: &io::Error| it.kind() == io::ErrorKind::InvalidData || host.damage().is_some();
-            (self.task, self.failure) = (None, result.err().filter(|it| !is_damage(it)));
-            if let Some(error) = &self.failure {
+            if let Some(error) = result.err().filter(|it| !is_damage(it)) {
                 errors.push(format!("cannot write the tables on disk, still trying: {error}"));
-                self.retry_at = now + RETRY_INTERVAL;
+                (self.failure, self.retry_at) = (Some(error), now + RETRY_INTERVAL);
+            } else if now >= self.retry_at {
+                self.failure = None;
             }
+            (lane.task, work) = (None, Work::done(1));
             adoption.settle(host);
         }
+        let is_running = self.lanes.iter().any(|it| it.task.is_some());
         let Some(store) = host.store.as_ref().filter(|it| !it.is_damaged()) else { return work };
         let retired = store.take_retired();
         if !retired.is_empty() {
@@ -58,15 +86,25 @@ impl Flusher {
         }
         let Some((flush, backlog)) = store.backlog() else {
             (self.backlog, self.brake, self.failure) = Default::default();
-            return if self.task.is_some() { work.due(now + POLL_INTERVAL) } else { work };
+            return if is_running { work.due(now + POLL_INTERVAL) } else { work };
         };
         let (buffer_bytes, mut unwritten) = (store.buffer_bytes, backlog + store.prepared_bytes());
+        let has_room = self.failure.is_none() && self.lanes.iter().any(|it| it.task.is_none());
+        let is_in_lane = |flush: &Weak<Flush>| {
+            self.lanes.iter().flat_map(|it| &it.task).any(|it| it.1.ptr_eq(flush))
+        };
+        let next = match is_running {
+            true => has_room.then(|| store.next_beside(is_in_lane)).flatten(),
+            false => (now >= self.retry_at).then_some(flush),
+        };
+        if let Some((flush, lane)) = next.zip(self.lanes.iter_mut().find(|it| it.task.is_none())) {
+            let weak = Arc::downgrade(&flush);
+            lane.task =
+                Some((Task::with_syncs(&mut *lane.queue, move || flush.run().map(drop)), weak));
+        }
         host.for_each_disk_map(&mut |map| unwritten += map.buffered());
         self.brake.observe(unwritten, buffer_bytes, now);
         self.backlog = backlog;
-        if self.task.is_none() && now >= self.retry_at {
-            self.task = Some(Task::with_syncs(&mut *self.queue, move || flush.run().map(drop)));
-        }
         work.due(self.retry_at.max(now + POLL_INTERVAL))
     }
 }

@@ -94,7 +94,8 @@ impl Tables {
         }
         let shelf = Shelf::new(ports, folders.shelf.clone(), LANES, now);
         let upkeep = Upkeep::new(&ports.files, config.directory.clone(), now.mono);
-        let (flusher, measurer, run) = (Flusher::new(ports), ports.background(), Run::new(config));
+        let (flusher, measurer, run) =
+            (Flusher::new(ports, config.cores), ports.background(), Run::new(config));
         Self { folders, shelf, flusher, upkeep, measurer, uses_shelf, run }
     }
 
@@ -213,7 +214,7 @@ impl Tables {
         snapshots.lists.offer.take().into_iter().for_each(|it| self.run.adoption.on_offer(it));
         // A snapshot under way lists the present files, so its maps have to go on naming these.
         if snapshots.own.is_none() {
-            self.run.adoption.poll(cycle.host, &self.shelf, &mut *self.flusher.queue);
+            self.run.adoption.poll(cycle.host, &self.shelf, self.flusher.queue());
         }
         let mut file_bytes = 0;
         cycle.host.for_each_disk_map(&mut |map| {

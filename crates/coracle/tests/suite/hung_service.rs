@@ -72,6 +72,7 @@ impl Fixture {
             let settings = Settings::new(directory.join(id.to_string()), id.into(), members);
             let mut config = Settings { term_length: Some(64 << 10), ..settings }.config().unwrap();
             config.threads = threads;
+            config.set("coracle.cores", "16").unwrap();
             let (observer, hangs) = (Observer::new(Place::of_node(&config)), Arc::default());
             let node = Node::launch(config, vec![Box::new(Hanging(Arc::clone(&hangs)))]).unwrap();
             Member { node, observer, hangs }
@@ -162,6 +163,11 @@ fn assert_closes_although_its_service_hangs(mut cluster: Fixture) {
 #[test]
 fn a_node_closes_its_other_parts_if_its_service_hangs() {
     assert_closes_although_its_service_hangs(Fixture::start(1, 21_500, Threads::Shared));
+}
+
+#[test]
+fn a_node_with_a_thread_for_each_stage_closes_them_if_its_service_hangs() {
+    assert_closes_although_its_service_hangs(Fixture::start(1, 21_700, Threads::Auto));
 }
 
 #[test]

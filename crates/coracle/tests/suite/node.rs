@@ -201,7 +201,7 @@ fn a_snapshot_that_takes_longer_than_the_client_liveness_timeout_is_completed() 
     let ports = os::ports(None).unwrap();
     let agents = node::launch(config, services, Box::new(AcceptAll), &ports, clock.now()).unwrap();
     let node = agents.together();
-    assert!(relief.set(node.relief()).is_ok());
+    assert!(relief.set(node.reliefs().remove(0)).is_ok());
     let mut node = Invoker::new(Box::new(node));
     let control = ClusterControl::open(&driver_directory, 0).unwrap();
     let mut step_until = |gauge: Gauge, value: i64| {

@@ -79,9 +79,11 @@ keys! {
     base_port: u16 = "9000", "PORT";
     /// Failover time and lengths: `safe` or `aeron-defaults` (docs/operating/node.md).
     profile: Profile = "safe", "PROFILE";
-    /// `shared`: one thread for all parts, best on few cores. `dedicated`: one for the driver, one
-    /// for the archive, one for consensus module and services.
-    threads: Threads = "shared", "THREADS";
+    /// `auto`: one thread for all parts, and more under load. `shared`: always one. `dedicated`:
+    /// driver and archive always have their own (docs/operating/tuning.md).
+    threads: Threads = "auto", "THREADS";
+    /// How many cores the node may use for its threads and for writing tables on disk.
+    cores: u32 = "those of its machine or container", "COUNT", sets &["coracle.cores"];
     /// What a thread does without work: `wait`, `eager-wait`, `backoff`, `yield` or `spin`.
     idle: Idle = "wait", "IDLE", implies &[
         "aeron.cluster.idle.strategy", "aeron.archive.idle.strategy", "aeron.shared.idle.strategy",

@@ -77,7 +77,7 @@ impl NodeConfiguration {
         merged.choose_threads();
         let config = merged.config()?;
         let shared_idle = merged.threading_option("aeron.shared.idle.strategy");
-        if config.threads == Threads::Shared && shared_idle.is_some() {
+        if config.threads != Threads::Dedicated && shared_idle.is_some() {
             run.cluster_idle = run.cluster_idle.or(Some(config.driver.agents.shared_idle));
         }
         if let (Some(_), Some(_), Some(option)) = (
@@ -139,14 +139,13 @@ impl NodeConfiguration {
             Profile::Safe => "safe",
             Profile::Reference => "aeron-defaults",
         };
-        let threads = if self.config.threads == Threads::Shared { "shared" } else { "dedicated" };
         let services = self.config.services.iter().map(cluster_service::Config::display_name);
         let services = services.reduce(|all, name| format!("{all},{name}"));
         let mut text = String::new();
         for (key, value) in [
             ("profile", profile),
             ("service", services.as_deref().unwrap_or("none")),
-            ("threads", threads),
+            ("threads", self.config.threads.word()),
             ("idle", self.config.idle.word()),
         ] {
             // Writing to a `String` cannot fail.

@@ -28,7 +28,7 @@ use crate::options::node_options::MEMBERS;
 use crate::options::own_name::with_reachable_names;
 use crate::options::program_arguments::{ProgramArguments, USAGE, print_options};
 use crate::run::driver_threads::{DriverStartError, ThreadLayout};
-use crate::run::relief_thread::ReliefThread;
+use crate::run::relief_thread::ReliefThreads;
 use crate::run::service_program::ServiceProgram;
 use crate::run::service_thread::{LastWords, ServiceThread};
 
@@ -79,8 +79,7 @@ pub struct Node {
     directory: PathBuf,
     /// In the order in which they are stopped.
     threads: Vec<(NodePart, AgentThread)>,
-    /// Steps the other parts while a service keeps the node's thread busy.
-    relief: ReliefThread,
+    relief: ReliefThreads,
     /// Prepares the consensus module for the shutdown. `None` for a standby, which is not a member
     /// and so can end at any time.
     close_handle: Option<CloseHandle>,
@@ -145,6 +144,7 @@ impl Node {
         }
         config.services.iter().try_for_each(crate::backup::move_to_feed_directory)?;
         os::process::raise_open_file_limit();
+        config.choose_cores(os::thread::cores());
         let (threads, idle) = (config.threads, config.idle);
         let directory = config.driver.directory.path.clone();
         let layout = ThreadLayout::new(&config.driver)?;
@@ -163,8 +163,7 @@ impl Node {
         // The argument of `Idle::strategy` is whether the thread has sockets.
         let (strategy, network) = (idle.strategy(true), &ports.network);
         let relief = (relief, last_words);
-        let relief =
-            ReliefThread::spawn(relief, Arc::clone(&clock), strategy, Arc::clone(network))?;
+        let relief = ReliefThreads::spawn(relief, &clock, strategy, network)?;
         let mut node = Self {
             directory,
             threads: Vec::new(),
@@ -306,25 +305,25 @@ pub(crate) fn blocked_at_end() -> Halt {
 /// A thread that will be started: its part of the node, its agent, and its idle strategy.
 type PlannedThread = (NodePart, Box<dyn Agent>, IdleStrategy);
 
-/// Returns the [`Relief`] that steps the node while a service is busy, and the threads to start, in
-/// the order in which they are stopped later. `layout` is that of the driver.
+/// Returns the reliefs of the node, and the threads to start, in the order in which they are
+/// stopped later. `layout` is that of the driver.
 fn plan_threads(
     agents: NodeAgents,
     (threads, idle, run): (Threads, Idle, &RunOptions),
     layout: &ThreadLayout,
-) -> (Relief, Vec<PlannedThread>) {
-    if threads == Threads::Shared {
+) -> (Vec<Relief>, Vec<PlannedThread>) {
+    if threads != Threads::Dedicated {
         let node = agents.together();
         // The node sends its messages during each duty cycle. If it yields afterwards, the
         // processes that wait for these messages can run on the same core before the next cycle.
         let strategy =
             run.cluster_idle.unwrap_or_else(|| idle.strategy(true)).yielding_after_work();
-        let relief = node.relief();
+        let relief = node.reliefs();
         let node = layout.on_conductor_cpu(Box::new(node));
         return (relief, vec![(NodePart::Cluster, node, strategy)]);
     }
     let parts = agents.apart();
-    let relief = parts.cluster.relief();
+    let relief = parts.cluster.reliefs();
     let without_sockets = idle.strategy(false);
     let mut planned: Vec<PlannedThread> = vec![
         (NodePart::Cluster, Box::new(parts.cluster), run.cluster_idle.unwrap_or(without_sockets)),

@@ -1,11 +1,5 @@
-//! [`ReliefThread`]: runs the other parts of a node while a service keeps the node's own thread
-//! busy.
-//!
-//! Without the relief thread, a leader with a busy service would send no heartbeats. It would be
-//! replaced, and clients would lose their connections. The other parts are the driver, the archive,
-//! the consensus module, and the Aeron clients through which the services use the driver. If driver
-//! and archive have threads of their own, the relief thread runs only the consensus module and
-//! these Aeron clients.
+//! [`ReliefThreads`]: the threads that step a node's stages under load, and while a service keeps
+//! the node's own thread busy (docs/internals/threads.md).
 
 use std::io;
 use std::sync::Arc;
@@ -13,13 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use node::Relief;
-use os::thread::{perform, sleep, wait_for_end};
+use os::thread::{perform, sleep, timed_yield, wait_for_end};
 use runtime::Nanos;
 use runtime::active_clock::ActiveClock;
-use runtime::idle::{Idle, IdleStrategy};
+use runtime::crowding::Crowding;
+use runtime::idle::{Idle, IdleAction, IdleStrategy};
 use runtime::network::Network;
 
-use super::service_thread::LastWords;
+use super::service_thread::{LastWords, watch_services};
 
 /// Time between two checks whether the node's own thread has begun a new pass. When that thread is
 /// idle, it may sleep for up to 50 ms between two passes. With an interval below 50 ms, such a
@@ -29,78 +24,106 @@ use super::service_thread::LastWords;
 /// accept that, because their heartbeat timeout is 400 ms or more with each
 /// [`Profile`](node::Profile).
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(60);
-/// How long [`ReliefThread::end`] waits for the thread, which may be blocked by a disk that hangs.
+/// How long [`ReliefThreads::end`] waits for the threads, which a disk or a service may block.
 const END_TIMEOUT: Nanos = Nanos::from_millis(500);
 
-/// A second thread for a node. It steps the node while a service keeps the node's own thread busy.
-pub(crate) struct ReliefThread {
+pub(crate) struct ReliefThreads {
     stop: Arc<AtomicBool>,
-    handle: Option<JoinHandle<()>>,
+    handles: Vec<JoinHandle<()>>,
 }
 
-impl ReliefThread {
+struct ReliefThread {
+    relief: Relief,
+    last_words: LastWords,
+    stop: Arc<AtomicBool>,
+    clock: Arc<ActiveClock>,
+    strategy: IdleStrategy,
+    network: Arc<dyn Network>,
+}
+
+impl ReliefThreads {
     pub(crate) fn spawn(
-        (relief, mut last_words): (Relief, LastWords),
-        clock: Arc<ActiveClock>,
+        (reliefs, mut last_words): (Vec<Relief>, LastWords),
+        clock: &Arc<ActiveClock>,
         strategy: IdleStrategy,
-        network: Arc<dyn Network>,
+        network: &Arc<dyn Network>,
     ) -> io::Result<Self> {
-        let stop = Arc::new(AtomicBool::new(false));
-        let stop_flag = Arc::clone(&stop);
-        let handle = thread::Builder::new().name("relief".to_string()).spawn(move || {
-            // Acquire: pairs with the store in `end`.
-            while let Some(passes) = relief.passes()
-                && !stop_flag.load(Ordering::Acquire)
-            {
-                sleep(CHECK_INTERVAL);
-                // The client of a fatal query has to hear of it before it asks another member.
-                let passes = relief.passes().filter(|_| last_words.poll()).unwrap_or(passes);
-                // Before its first pass, the node's own thread has not started the parts yet.
-                if passes > 0 && relief.passes() == Some(passes) {
-                    let parts = (&relief, &mut last_words);
-                    take_over(parts, (passes, &stop_flag), &clock, strategy, network.as_ref());
-                }
-            }
-            // Does nothing if the node's own thread has ended.
-            relief.close(clock.read(os::clock::now()).0);
-        })?;
-        Ok(Self { stop, handle: Some(handle) })
+        let mut this = Self { stop: Arc::default(), handles: Vec::new() };
+        for relief in reliefs {
+            let builder = thread::Builder::new().name(relief.name().to_string());
+            let thread = ReliefThread {
+                relief,
+                // The first one calls no service.
+                last_words: LastWords(last_words.0.take()),
+                stop: Arc::clone(&this.stop),
+                clock: Arc::clone(clock),
+                strategy,
+                network: Arc::clone(network),
+            };
+            this.handles.push(builder.spawn(|| thread.run())?);
+        }
+        Ok(this)
     }
 
-    /// Ends the thread. If a service still blocks the node's own thread, this thread first closes
-    /// the parts that it has stepped.
+    /// Ends the threads. If a service still blocks the node's own thread, they first close the
+    /// other parts.
     pub(crate) fn end(&mut self) {
-        // Release: pairs with the loads in the thread.
+        // Release: pairs with the load in `must_stop`.
         self.stop.store(true, Ordering::Release);
-        if let Some(handle) = self.handle.take() {
-            wait_for_end(&handle, os::clock::now_mono() + END_TIMEOUT);
+        let deadline = os::clock::now_mono() + END_TIMEOUT;
+        for handle in self.handles.drain(..) {
+            wait_for_end(&handle, deadline);
         }
     }
 }
 
-/// Steps the node, except for its services, until the node's own thread begins a new pass, the
-/// node or one of its parts has ended, or `stop` is set. `passes` is the number of passes that the
-/// node's own thread has begun so far.
-fn take_over(
-    (relief, last_words): (&Relief, &mut LastWords),
-    (passes, stop): (u64, &AtomicBool),
-    clock: &ActiveClock,
-    strategy: IdleStrategy,
-    network: &dyn Network,
-) {
-    let mut idle = Idle::new(strategy);
-    // Acquire: pairs with the store in `ReliefThread::end`.
-    while !stop.load(Ordering::Acquire) {
-        last_words.poll();
-        let (now, _) = clock.read(os::clock::now());
-        let Some(work) = relief.step(passes, now) else { return };
-        let until_deadline = (work.next_deadline - now.mono).max(Nanos(0));
-        perform(idle.after(work.done, until_deadline), network);
+impl Drop for ReliefThreads {
+    fn drop(&mut self) {
+        self.end();
     }
 }
 
-impl Drop for ReliefThread {
-    fn drop(&mut self) {
-        self.end();
+impl ReliefThread {
+    fn run(mut self) {
+        if self.relief.has_services() {
+            watch_services();
+        }
+        while let Some(passes) = self.relief.passes().filter(|_| !self.must_stop()) {
+            sleep(CHECK_INTERVAL);
+            // The client of a fatal query has to hear of it before it asks another member.
+            let passes = self.relief.passes().filter(|_| self.last_words.poll()).unwrap_or(passes);
+            // Before its first pass, the node's own thread has not started the parts yet.
+            if passes > 0 {
+                self.take_over(passes);
+            }
+        }
+        // Does nothing if the node's own thread has ended.
+        self.relief.close(self.clock.read(os::clock::now()).0);
+    }
+
+    fn must_stop(&self) -> bool {
+        // Acquire: pairs with the store in `ReliefThreads::end`.
+        self.stop.load(Ordering::Acquire)
+    }
+
+    /// Steps the stage for as long as that is needed. `passes` is the number of passes that the
+    /// node's own thread had begun at the last check.
+    fn take_over(&mut self, passes: u64) {
+        let (mut idle, mut crowding) = (Idle::new(self.strategy), Crowding::default());
+        while !self.must_stop() {
+            self.last_words.poll();
+            let host_now = os::clock::now();
+            let (now, _) = self.clock.read(host_now);
+            let Some(work) = self.relief.step(passes, now) else { return };
+            if crowding.is_crowded(host_now.mono) {
+                idle.skip_yields();
+            }
+            match idle.after(work.done, (work.next_deadline - now.mono).max(Nanos(0))) {
+                IdleAction::Yield => _ = timed_yield(&mut crowding),
+                // See `Agent::reads_sockets`.
+                IdleAction::Wait(span) if self.relief.has_peers() => sleep(span),
+                action => perform(action, self.network.as_ref()),
+            }
+        }
     }
 }

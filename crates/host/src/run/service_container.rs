@@ -85,6 +85,9 @@ impl ServiceContainer {
     ) -> Result<Self, ServiceStartError> {
         config.archive_secret.read(&os::read_only::read)?;
         crate::backup::move_to_feed_directory(&config)?;
+        if config.cores == 0 {
+            config.cores = os::thread::cores();
+        }
         let ports = os::ports(None)?;
         let last_words = LastWords(Some(config.directory.clone()));
         let container = Container::launch(config, aeron, service, &ports, os::clock::now())?;
@@ -153,7 +156,7 @@ impl ClientThread {
         let handle = builder.spawn(move || {
             // Acquire: pairs with the store in `drop`.
             while !stop_flag.load(Ordering::Acquire) {
-                if client.do_work(os::clock::now()).is_err() {
+                if client.relieve(os::clock::now()).is_err() {
                     return; // The container gets the same error, and ends.
                 }
                 sleep(CLIENT_INTERVAL);

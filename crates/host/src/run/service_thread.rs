@@ -30,8 +30,7 @@ impl Agent for ServiceThread {
     }
 
     fn on_start(&mut self, now: Now) -> Result<(), Halt> {
-        os::abort::watch_thread();
-        contain_panics();
+        watch_services();
         self.0.on_start(now)
     }
 
@@ -48,9 +47,19 @@ impl Agent for ServiceThread {
         self.0.is_called()
     }
 
+    fn reads_sockets(&self) -> bool {
+        self.0.reads_sockets()
+    }
+
     fn on_close(&mut self, now: Now) {
         self.0.on_close(now);
     }
+}
+
+/// Prepares this thread to call services.
+pub(crate) fn watch_services() {
+    os::abort::watch_thread();
+    contain_panics();
 }
 
 /// From now on, a panic of this thread is printed as one short line, because it may quote a caller.

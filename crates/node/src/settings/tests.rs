@@ -265,3 +265,19 @@ fn hosts_are_read_as_clients_read_them() {
     }
     assert_eq!(read(" "), Err("no members are given".to_string()));
 }
+
+#[test]
+fn members_on_one_host_share_its_cores_unless_a_number_is_given() {
+    let cores = |hosts: [&str; 3], given: Option<&str>| {
+        let hosts = hosts.map(str::to_string).to_vec();
+        let mut settings =
+            Settings::new("/node", 1, Members::Hosts { hosts, base_port: BASE_PORT });
+        settings.properties.extend(given.map(|it| ("coracle.cores".into(), it.into())));
+        let mut config = settings.config().unwrap();
+        config.choose_cores(16);
+        [config.cores, config.services[0].cores]
+    };
+    assert_eq!(cores(["a", "b", "c"], None), [16; 2]);
+    assert_eq!(cores(["a", "a", "a"], None), [5; 2]);
+    assert_eq!(cores(["a", "a", "a"], Some("24")), [24; 2]);
+}

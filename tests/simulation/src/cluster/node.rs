@@ -171,6 +171,8 @@ pub(super) fn launch(
     now: Now,
 ) -> Result<Vec<Box<dyn Agent>>, String> {
     let mut config = node_config(plan, member, ports)?;
+    config.threads = threads;
+    config.choose_cores(if threads == Threads::Auto { 16 } else { 1 });
     // During a pause of the whole process, the clock of a node advances by at most this time.
     let step_max = Nanos(config.cluster.timeouts.leader_heartbeat_timeout.0 / 4);
     let beside_node: Vec<_> = config.services.drain(1..plan.services).collect();
@@ -186,7 +188,7 @@ pub(super) fn launch(
     lock(&oracle).transfers.on_started(member, parts.module.close_handle());
     parts.observe_module(observer(member, view, Arc::clone(&oracle)));
     let mut agents: Vec<Box<dyn Agent>> = Vec::new();
-    let node = if threads == Threads::Shared {
+    let node = if threads != Threads::Dedicated {
         parts.together()
     } else {
         let apart = parts.apart();

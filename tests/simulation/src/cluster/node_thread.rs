@@ -1,4 +1,4 @@
-//! The thread of a node, on which services can take time, and the relief thread beside it.
+//! The thread of a node, on which services can take time, and the relief threads beside it.
 //!
 //! A call of a service takes no virtual time. So the service only records how long its calls would
 //! have taken, and the node's thread stands still for that time after the pass.
@@ -68,11 +68,11 @@ impl ServiceTimes {
     }
 }
 
-/// Steps a node. While its service is busy, steps its [`Relief`] instead. One agent stands for both
-/// threads, because a disk that blocks one of them blocks the other too: they share a lock.
+/// Steps a node unless its service is busy, and its [`Relief`]s. One agent stands for all these
+/// threads, so a disk that blocks one of them blocks the others too.
 pub(super) struct NodeThread {
     node: Node,
-    relief: Relief,
+    reliefs: Vec<Relief>,
     /// When the relief thread takes over; `None` while the service is not busy.
     relief_at: Option<Nanos>,
     /// Of a starved member: the number of its last time slice, and the passes in it.
@@ -83,7 +83,7 @@ pub(super) struct NodeThread {
 
 impl NodeThread {
     pub(super) fn new(node: Node, member: usize, oracle: Arc<Mutex<Oracle>>) -> Self {
-        Self { relief: node.relief(), node, relief_at: None, slice: (0, 0), member, oracle }
+        Self { reliefs: node.reliefs(), node, relief_at: None, slice: (0, 0), member, oracle }
     }
 
     /// For how much longer the threads wait for a core; `None` if they have one.
@@ -93,6 +93,13 @@ impl NodeThread {
         let number = now.mono.0.div_euclid(period.0);
         self.slice = (number, if self.slice.0 == number { self.slice.1 + 1 } else { 0 });
         (elapsed >= TIME_SLICE && self.slice.1 >= SLICE_PASSES_MIN).then(|| period - elapsed)
+    }
+
+    /// Steps them against the way of a message, which the node's own thread never does. Unless
+    /// they have noticed a busy service, they work only while the node is spread.
+    fn step_reliefs(&self, has_noticed: bool, now: Now) -> Work {
+        let step = |it: &Relief| it.step(if has_noticed { it.passes()? } else { u64::MAX }, now);
+        self.reliefs.iter().rev().filter_map(step).fold(Work::NONE, Work::and)
     }
 
     /// For how much longer the service is busy; `None` if it has returned.
@@ -118,14 +125,13 @@ impl Agent for NodeThread {
         }
         let Some(busy_time) = self.busy_time() else {
             self.relief_at = None;
-            return self.node.do_work(now);
+            return Ok(self.node.do_work(now)?.and(self.step_reliefs(false, now)));
         };
         let relief_at = *self.relief_at.get_or_insert(now.mono + RELIEF_DELAY);
         let work = if now.mono < relief_at {
-            Work::NONE.due(relief_at)
+            self.step_reliefs(false, now).due(relief_at)
         } else {
-            let step = |passes| self.relief.step(passes, now);
-            self.relief.passes().and_then(step).unwrap_or(Work::NONE)
+            self.step_reliefs(true, now)
         };
         Ok(work.due(now.mono + busy_time))
     }

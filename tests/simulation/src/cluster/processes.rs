@@ -222,8 +222,12 @@ impl SimulationRun {
         let start_number = self.members[member].start_count;
         // The label seeds this choice. Rewording it would change the run of every seed.
         let label = format!("life {start_number} of member {member}");
-        let threads =
-            if self.world.rng(&label).chance(0.5) { Threads::Shared } else { Threads::Dedicated };
+        let mut rng = self.world.rng(&label);
+        let threads = match (rng.chance(0.5), rng.chance(0.5)) {
+            (true, true) => Threads::Shared,
+            (true, false) => Threads::Auto,
+            (false, _) => Threads::Dedicated,
+        };
         let threads = plan.threads.unwrap_or(threads);
         let mut refusal = None;
         let id = self.world.spawn(host, |ports| {

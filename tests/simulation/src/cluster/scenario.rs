@@ -13,7 +13,6 @@ use std::str::{FromStr, SplitWhitespace};
 
 use archive::config::SyncLevel;
 use cluster::retention::config::SnapshotConfig;
-use node::Threads;
 use runtime::Nanos;
 use runtime::point::Point;
 use runtime::random::Rng;
@@ -385,7 +384,7 @@ fn write_features(plan: &Plan, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     plan.wire.iter().try_for_each(|wire| writeln!(f, "wire {}", wire.name()))?;
     plan.backup.iter().try_for_each(|kind| writeln!(f, "copy {}", kind.name()))?;
     if let Some(threads) = plan.threads {
-        writeln!(f, "threads {}", if threads == Threads::Shared { "shared" } else { "dedicated" })?;
+        writeln!(f, "threads {}", threads.word())?;
     }
     plan.properties.iter().try_for_each(|(name, text)| writeln!(f, "option {name} {text}"))?;
     plan.machines

@@ -49,13 +49,13 @@ struct Processors {
 pub(super) fn check_cpu(config: &Config) -> Verdict {
     let load = read_kernel_file("/proc/loadavg").and_then(|it| it.split(' ').next()?.parse().ok());
     let processors = Processors {
-        core_count: std::thread::available_parallelism().map_or(1, usize::from),
+        core_count: os::thread::cores(),
         has_quota: read_kernel_file("/sys/fs/cgroup/cpu.max")
             .is_some_and(|it| !it.starts_with("max")),
         load: load.unwrap_or(0.0),
     };
     let spinning_count = match (config.idle, config.threads) {
-        (Idle::Spin | Idle::Yield, Threads::Shared) => 1,
+        (Idle::Spin | Idle::Yield, Threads::Auto | Threads::Shared) => 1,
         // The consensus module, the archive, and at least one thread of the driver.
         (Idle::Spin | Idle::Yield, Threads::Dedicated) => 3,
         _ => 0,

@@ -40,7 +40,7 @@ impl Active {
         } else if let Some(due) = cycle.wait(now) {
             return Ok(Work::NONE.due(due));
         }
-        let progress = execute_due(cycle.host, cycle.link, cycle.handle)?;
+        let progress = execute_due(cycle.host, cycle.link, (cycle.handle, &*cycle.ports.files))?;
         self.note_live(cycle.host);
         if progress.is_snapshot_due && self.is_standby == Some(false) {
             // A recovery and a snapshot need the same stream of the archive.

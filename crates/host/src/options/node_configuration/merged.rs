@@ -174,19 +174,19 @@ impl MergedOptions {
         })
     }
 
-    /// If `aeron.threading.mode` asks for several threads, selects dedicated threads for the node,
-    /// or warns that the option has no effect.
+    /// Lets `aeron.threading.mode` select the threads of the node. If it asks for several threads
+    /// and has no effect, warns of that.
     pub(super) fn choose_threads(&mut self) {
-        let has_one_thread = |mode: &str| ["SHARED", "INVOKER"].contains(&&*mode.to_uppercase());
-        let Some(mode) = self.given.last(THREADING_MODE).filter(|it| !has_one_thread(&it.value))
-        else {
-            return;
-        };
+        let Some(mode) = self.given.last(THREADING_MODE) else { return };
+        let is_shared = ["SHARED", "INVOKER"].contains(&&*mode.value.to_uppercase());
+        let threads = self.options.threads.unwrap_or_default();
         if self.options.threads.is_none() && self.threading_option(THREADING_MODE).is_some() {
-            self.options.threads = Some(Threads::Dedicated);
-        } else if self.options.threads != Some(Threads::Dedicated) {
-            let text = format!("{THREADING_MODE}={} has no effect with threads=shared", mode.value);
-            let warning = mode.warning(&text);
+            self.options.threads =
+                Some(if is_shared { Threads::Shared } else { Threads::Dedicated });
+        } else if !is_shared && threads != Threads::Dedicated {
+            let (value, threads) = (&mode.value, threads.word());
+            let warning = mode
+                .warning(&format!("{THREADING_MODE}={value} has no effect with threads={threads}"));
             self.given.warnings.push(warning);
         }
     }

@@ -149,10 +149,10 @@ fn the_members_in_a_property_file_replace_the_hosts_of_the_configuration_file() 
 fn with_a_configuration_file_only_property_files_can_set_the_threading_mode() {
     let toml = &format!("{BASIC_TOML}[properties]\n'aeron.threading.mode' = 'DEDICATED'");
     let (node, warnings, _) = Input { toml, ..Input::default() }.read().unwrap();
-    let warning = "node.toml:6: aeron.threading.mode=DEDICATED has no effect with threads=shared";
+    let warning = "node.toml:6: aeron.threading.mode=DEDICATED has no effect with threads=auto";
     assert_eq!(
         (node.config.threads, warnings),
-        (Threads::Shared, vec![format!("warning: {warning}")])
+        (Threads::Auto, vec![format!("warning: {warning}")])
     );
     let properties = "aeron.threading.mode=SHARED\naeron.shared.idle.strategy=spin";
     let (node, ..) = Input { toml, properties, ..Input::default() }.read().unwrap();

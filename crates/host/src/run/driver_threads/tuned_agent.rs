@@ -76,6 +76,10 @@ impl Agent for TunedAgent {
         self.agent.is_called()
     }
 
+    fn reads_sockets(&self) -> bool {
+        self.agent.reads_sockets()
+    }
+
     fn on_close(&mut self, now: Now) {
         self.agent.on_close(now);
     }

@@ -13,7 +13,7 @@ use runtime::active_clock::{ActiveClock, ActiveClockAgent};
 use super::{Node, NodePart, NodeStartError};
 use crate::options::node_configuration::run_options::RunOptions;
 use crate::options::own_name::with_reachable_names;
-use crate::run::relief_thread::ReliefThread;
+use crate::run::relief_thread::ReliefThreads;
 use crate::run::service_thread::{LastWords, ServiceThread};
 
 /// During a pause of the whole process, the clock of the agents advances by at most this time, even
@@ -24,11 +24,12 @@ impl Node {
     /// Starts a standby. `source` has the consensus endpoints of the members, and the interval at
     /// which the standby asks for new snapshots. The secrets in `config` must have been read.
     pub(crate) fn launch_standby(
-        config: Config,
+        mut config: Config,
         source: (&str, Nanos),
         services: Vec<Box<dyn ClusteredService>>,
         run: &RunOptions,
     ) -> Result<Self, NodeStartError> {
+        config.choose_cores(os::thread::cores());
         let directory = config.driver.directory.path.clone();
         let follows_umask = config.driver.directory.follows_umask.unwrap_or(false);
         os::permissions::follow_umask(&directory, follows_umask);
@@ -41,12 +42,8 @@ impl Node {
             node::standby::launch(config, source, services, Box::new(report), &ports, now);
         let standby = standby.map_err(io::Error::other)?;
         let (clock, network) = (Arc::new(ActiveClock::new(CLOCK_STEP_MAX, now)), ports.network);
-        let relief = ReliefThread::spawn(
-            (standby.relief(), last_words),
-            Arc::clone(&clock),
-            strategy,
-            Arc::clone(&network),
-        )?;
+        let relief =
+            ReliefThreads::spawn((standby.reliefs(), last_words), &clock, strategy, &network)?;
         let agent = Box::new(ServiceThread(Box::new(standby)));
         let agent = Box::new(ActiveClockAgent::new(agent, clock));
         let threads = vec![(NodePart::Cluster, AgentThread::spawn(agent, strategy, network)?)];
