@@ -80,6 +80,8 @@ class Trial:
                     os.posix_fallocate(file.fileno(), 0, 1 << 40)
                 time.sleep(0.1)
         filler.unlink()
+        # Otherwise the next power cut could bring it back.
+        run("sync", "--file-system", self.members.volume(member))
         self.filled.add(self.members.processes[member])
         time.sleep(1)
         self.restart_ended()
