@@ -56,7 +56,7 @@ def test_many_commands_run_in_order_and_share_their_keys_with_single_ones(lab: L
     counts = [f"200 {it + 1}" for it in range(1024)]
     assert [send(*visits).text.splitlines() for _ in range(2)] == [counts, counts]
     assert http.post(f"{url}/request", json="ann", headers={"idempotency-key": "k6"}).json() == 7
-    assert send('a "ann"', *visits).status_code == 413
+    assert [send().status_code, send('a "ann"', *visits).status_code] == [400, 413]
     assert send('a "ann"', '"ann"').json()["detail"].startswith("line 2: ")
     mixed = send('k0 "bob"', "b 7", 'c "ann"').text.splitlines()
     assert [it[:3] for it in mixed] == ["422", "400", "200"]

@@ -85,7 +85,7 @@ fn parse(body: &[u8], count_max: usize) -> Result<Vec<Line<'_>>, Problem> {
         }
         all.push((key, command));
     }
-    Ok(all)
+    if all.is_empty() { Err(Problem::new(400, "expected at least one command")) } else { Ok(all) }
 }
 
 #[cfg(test)]
