@@ -35,6 +35,7 @@ pub use service::versions::Previous;
 pub use state::digits::Digits;
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
+pub use state::lookahead::Lookahead;
 pub use state::table::{HashRows, HashTable, Table};
 pub use state::timers::Timers;
 pub use state::{Field, Part, State};

@@ -1,7 +1,7 @@
 //! The service of `coracle bench transfers`, written as a user would write it.
 
 use coracle::typed::{
-    Context, Data, DiskTable, Events, HashTable, Index, QueryContext, Service, State,
+    Context, Data, DiskTable, Events, HashTable, Index, Lookahead, QueryContext, Service, State,
 };
 use serde::{Deserialize, Serialize};
 
@@ -126,6 +126,19 @@ impl Service for Ledger {
             Command::Batch(all) => {
                 Answer::Many(all.into_iter().map(|it| self.transfer(it, time)).collect())
             }
+        }
+    }
+
+    fn look_ahead<'a>(&'a self, ahead: &mut Lookahead<'a>, command: &Command) {
+        let transfers = match command {
+            Command::Open { .. } => &[],
+            Command::Transfer(it) | Command::TransferWithEvent(it) => std::slice::from_ref(it),
+            Command::Batch(all) => &all[..],
+        };
+        for transfer in transfers {
+            self.accounts.prefetch(ahead, &transfer.from);
+            self.accounts.prefetch(ahead, &transfer.to);
+            self.transfers.prefetch(ahead, &transfer.id);
         }
     }
 

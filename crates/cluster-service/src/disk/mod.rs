@@ -12,11 +12,13 @@ mod gaps;
 mod map;
 pub mod meter;
 pub(crate) mod pin;
+mod prefetch;
 mod range;
 pub(crate) mod records;
 mod store;
 
 pub use map::{DiskMap, Watch};
+pub use prefetch::Prefetch;
 pub use range::Rows;
 pub use records::StoredMap;
 pub use runtime::tables::Bytes;

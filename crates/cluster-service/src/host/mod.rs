@@ -390,6 +390,11 @@ impl Host {
     fn on_batch(&mut self, session: Option<ClusterSessionId>, batch: Batch<'_>) {
         let mut message = self.batched_message.take().unwrap_or_default();
         self.event.position.0 -= batch.len() as i64;
+        self.call("look_ahead", |service, cluster| {
+            let sender = session.and_then(|it| cluster.principal(it)).unwrap_or_default();
+            let first = cluster.position().0 + 1;
+            service.as_managed().into_iter().for_each(|it| it.look_ahead(sender, first, &batch));
+        });
         // A follower shows its state only between entries, so one receipt does for the batch.
         let has_receipts_work = self.has_receipts_work;
         self.has_receipts_work &= self.event.role == Role::Leader || self.gate.receipt().is_some();

@@ -10,6 +10,7 @@ use wire::cluster::rules::{
     Choices, LimitState, RANDOM_FORMAT, REFUSAL_LENGTH_MAX, ReleaseReport, RulesReport,
     SKIPPED_MAX, SecretReport,
 };
+use wire::numbered::batch::Batch;
 use wire::position::Position;
 
 pub use super::handler_mark::{HandlerMark, is_migrating, unfinished_handlers};
@@ -34,6 +35,11 @@ pub trait Managed {
     /// Lets the handler at this position fail without a call, because the log says that it has.
     fn fail(&mut self, position: i64) {
         let _ = position;
+    }
+    /// Precedes the messages of a batch from this principal, the first of which has this position.
+    /// It may change only how long they take.
+    fn look_ahead(&mut self, sender: &[u8], position: i64, batch: &Batch<'_>) {
+        let _ = (sender, position, batch);
     }
     /// For tests of a service: the panic of a handler reaches the caller.
     fn propagate_panics(&mut self) {}

@@ -27,6 +27,7 @@
 
 mod cached_hash;
 mod disk_keys;
+mod forecast;
 mod forgetting;
 mod keys;
 mod numbered_only;
@@ -41,6 +42,7 @@ use wire::numbered::attachment::Attachment;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
 pub use self::disk_keys::DiskKeys;
+pub use self::forecast::expect_batch;
 use self::forgetting::{OpenSessions, evict_if_full};
 pub use self::keys::{admitted_key_bytes, disk_keys, forget_key, key_wait};
 use self::window::{EarlierEpoch, Shared, Window};

@@ -43,8 +43,9 @@ pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, DiskKey, State};
 pub use typed::{
     Codec, Conflict, Context, Data, Digits, DiskIndexes, DiskKey, DiskLookup, DiskTable, Events,
-    HashRows, HashTable, Index, IndexedTable, Indexes, KeyWriter, Lookup, OnTimer, Options, Page,
-    Previous, QueryContext, Refusal, Reports, Service, State, Table, TestService, Timers, Typed,
+    HashRows, HashTable, Index, IndexedTable, Indexes, KeyWriter, Lookahead, Lookup, OnTimer,
+    Options, Page, Previous, QueryContext, Refusal, Reports, Service, State, Table, TestService,
+    Timers, Typed,
 };
 #[doc(hidden)]
 pub use typed::{Field, Part, derived};

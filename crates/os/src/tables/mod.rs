@@ -7,6 +7,7 @@ mod compaction;
 mod file;
 mod flush;
 mod manifest;
+mod readers;
 mod recent;
 mod rewrite;
 #[cfg(test)]
@@ -28,6 +29,7 @@ use tempfile::TempDir;
 use crate::files::OsFiles;
 use crate::process::OpenFiles;
 use file::{Caches, File, Home, to_io};
+use readers::Readers;
 use recent::{Candidates, Coverage, RecentKeys};
 use tree::Tree;
 
@@ -46,11 +48,13 @@ pub(crate) struct LsmEngine {
     recent: Arc<Mutex<RecentKeys>>,
 }
 
+#[derive(Clone)]
 struct LsmVersion {
     tree: Arc<Tree>,
-    manifest: Manifest,
+    manifest: Arc<Manifest>,
     coverage: Cover,
     recent: Arc<Mutex<RecentKeys>>,
+    readers: Arc<Readers>,
 }
 
 #[derive(Clone)]
@@ -88,8 +92,14 @@ impl Engine for LsmEngine {
         for file in tree.runs.iter().flatten().filter(|_| tree.runs.len() > 1) {
             warm_bytes += if warm_bytes < self.cache_bytes { file.warm_filters()? } else { 0 };
         }
-        let (tree, recent) = (Arc::new(tree), Arc::clone(&self.recent));
-        Ok(Arc::new(LsmVersion { tree, manifest, coverage: Cover::Lacking(0), recent }))
+        let (tree, manifest, recent) = (tree.into(), manifest.into(), Arc::clone(&self.recent));
+        Ok(Arc::new(LsmVersion {
+            tree,
+            manifest,
+            coverage: Cover::Lacking(0),
+            recent,
+            readers: Arc::default(),
+        }))
     }
 }
 
@@ -142,11 +152,8 @@ impl LsmVersion {
         }
         Ok(coverage)
     }
-}
 
-impl Version for LsmVersion {
-    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        let hash = Filter::get_hash(key);
+    fn find(&self, key: &[u8], hash: u64) -> io::Result<Option<Bytes>> {
         let candidates = match &self.coverage {
             Cover::By(coverage) => Some(coverage.candidates(hash)),
             Cover::Lacking(_) => None,
@@ -159,6 +166,23 @@ impl Version for LsmVersion {
         };
         let entry = self.tree.find((key, hash), 0, end)?;
         Ok(entry.filter(|(_, it)| !it.is_tombstone()).map(|(_, it)| Bytes::from(&*it.value)))
+    }
+}
+
+impl Version for LsmVersion {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        let hash = Filter::get_hash(key);
+        self.readers.time(hash, || self.find(key, hash))
+    }
+
+    fn prefetch(&self, keys: &[&[u8]]) {
+        if let Cover::By(coverage) = &self.coverage {
+            coverage.prefetch(keys.iter().map(|it| Filter::get_hash(it)));
+        }
+        if self.readers.are_needed(keys.len()) {
+            let this = self.clone();
+            readers::read_all(keys, move |key| drop(this.get(key)));
+        }
     }
 
     fn range(&self, range: Range<&[u8]>) -> Entries {
@@ -176,9 +200,9 @@ impl Version for LsmVersion {
             tree.compact(&flushed)?;
             self.cover(&batch).map_err(to_io)?
         };
-        let manifest = tree.manifest()?;
+        let manifest = Arc::new(tree.manifest()?);
         let (tree, recent) = (Arc::new(tree), Arc::clone(&self.recent));
-        Ok(Arc::new(Self { tree, manifest, coverage, recent }))
+        Ok(Arc::new(Self { tree, manifest, coverage, recent, readers: Arc::clone(&self.readers) }))
     }
 
     fn is_due(&self) -> bool {

@@ -103,11 +103,25 @@ impl Coverage {
 
     pub(super) fn candidates(&self, hash: u64) -> Candidates {
         // An upgrade waits for all earlier reads. So these come afterwards, and overlap.
-        let alive: [_; FILTERS_MAX] = std::array::from_fn(|it| self.filters.get(it)?.0.upgrade());
+        let alive = self.alive();
         let may_have = |it: &Option<Arc<Filter>>| it.as_ref().is_none_or(|it| it.may_have(hash));
         let candidates = self.filters.iter().zip(&alive).filter(|(_, it)| may_have(it));
         let later = candidates.map(|((_, batches), _)| batches.clone()).reduce(hull);
         Candidates { first_batch: self.first_batch, later }
+    }
+
+    /// Brings the lines of these keys into the processor's cache. In this loop, the misses overlap.
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+        let alive = self.alive();
+        for hash in hashes {
+            let first_words = alive.iter().flatten().filter_map(|it| it.bits(hash).next());
+            std::hint::black_box(first_words.fold(0, |sum, (word, _)| sum ^ word.load(Relaxed)));
+        }
+    }
+
+    #[inline]
+    fn alive(&self) -> [Option<Arc<Filter>>; FILTERS_MAX] {
+        std::array::from_fn(|it| self.filters.get(it)?.0.upgrade())
     }
 
     fn extend(&mut self, filter: Weak<Filter>, batches: Range<SeqNo>) {

@@ -55,6 +55,10 @@ pub trait Engine: Send + Sync {
 pub trait Version: Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>>;
+    /// Makes it quicker to get these keys soon. It may wait for the disk, and hides all errors.
+    fn prefetch(&self, keys: &[&[u8]]) {
+        let _ = keys;
+    }
     /// The entries of a range that is not empty.
     fn range(&self, range: Range<&[u8]>) -> Entries;
     /// Flushes a batch, and compacts. This version stays as it is, also after an error. An empty

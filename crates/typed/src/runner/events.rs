@@ -1,11 +1,13 @@
 //! Executes the commands of the log.
 
-use cluster_service::deduplication::forget_key;
+use cluster_service::deduplication::{expect_batch, forget_key};
 use cluster_service::library::{add_to_counter, propose};
 use cluster_service::{Admission, Cluster, ClusterSessionId};
 use wire::cluster::rules::Signal;
 use wire::counters::table::service::REFUSALS;
 use wire::numbered::MARKED_HEADER_LENGTH;
+use wire::numbered::batch::Batch;
+use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
@@ -55,6 +57,30 @@ impl Runner {
         self.head.add_answer(answer.get(MARKED_HEADER_LENGTH..).unwrap_or_default());
         let _ = cluster.send(session, answer);
         self.make_room();
+    }
+
+    /// Decoding and looking ahead run the user's code. So they get only commands that the service
+    /// is about to see anyway, and mark the position that would skip each.
+    pub(super) fn decode_ahead(&mut self, sender: &[u8], first: i64, batch: &Batch<'_>) {
+        if self.head.rules == 0 || !expect_batch(&self.answers, sender, batch) {
+            return;
+        }
+        // The repetition of a skipped command is known by its key alone.
+        let has_skips = !self.to_skip.is_empty() || !self.head.skipped.is_empty();
+        let mut decoded = std::mem::take(&mut self.decoded);
+        let mut commands = (first..).zip(batch.clone()).filter_map(|(position, (_, message))| {
+            let envelope = Envelope::open(message);
+            let principal = envelope.principal(sender)?;
+            let is_skipped =
+                has_skips && (!envelope.key.is_empty() || self.to_skip.contains(&position));
+            (!is_skipped && self.admits(|| principal)).then_some(())?;
+            self.handler_mark.set(position);
+            Some((position, envelope.payload))
+        });
+        let decoding = (self.head.is_activated(), self.head.choices.is_some());
+        self.service.decode_ahead(&mut decoded, &mut commands, decoding);
+        self.handler_mark.set(0);
+        self.decoded = decoded;
     }
 
     fn execute(

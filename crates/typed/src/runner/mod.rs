@@ -33,12 +33,14 @@ use cluster_service::{
 use runtime::{Nanos, Now, Work};
 use wire::cluster::rules::{DEFAULTS_FORMAT, Signal};
 use wire::counters::table::service::{FULL, QUOTA_FILL};
+use wire::numbered::batch::Batch;
 use wire::numbered::envelope::{KEY_WAIT, is_member};
 
 use crate::codec::Refusal;
 use crate::context::Effects;
 use crate::context::options::Options;
 use crate::service::Service;
+use crate::service::decoded::Decoded;
 use crate::service::rules::Rules;
 use crate::service::versions::{Version, versions_of};
 use background::Unwritten;
@@ -97,6 +99,7 @@ struct Runner {
     has_failed_timers: bool,
     sizes_due: Option<Nanos>,
     run: Run,
+    decoded: Decoded,
     /// The field of the last restored record; `None` before the head.
     restored: Option<String>,
     /// Set if the snapshot is that of a shutdown.
@@ -270,6 +273,7 @@ impl Runner {
             has_failed_timers: false,
             sizes_due: None,
             run: Run::default(),
+            decoded: Decoded::default(),
             restored: None,
             shutdown_position: None,
             pause: None,
@@ -343,6 +347,10 @@ impl Managed for Runner {
 
     fn fail(&mut self, position: i64) {
         self.to_fail.insert(position);
+    }
+
+    fn look_ahead(&mut self, sender: &[u8], position: i64, batch: &Batch<'_>) {
+        self.decode_ahead(sender, position, batch);
     }
 
     fn propagate_panics(&mut self) {

@@ -146,7 +146,8 @@ impl Runner {
         let mut result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
             this.begin_transaction(cluster);
             let (session, is_exact) = (handler.session(), this.head.is_activated());
-            let Self { service, outbox, effects, answer, options, answers, head, .. } = this;
+            let Self { service, outbox, effects, answer, options, answers, head, decoded, .. } =
+                this;
             let (cluster, caller) = (reborrow(cluster), session.and_then(|_| answers.caller()));
             let repeated_time = None;
             let scope = Scope {
@@ -157,6 +158,7 @@ impl Runner {
                 options,
                 effects,
                 repeated_time,
+                decoded: Some(decoded),
                 draws: head.secret.draws(position),
                 is_exact,
                 is_strict: head.choices.is_some(),
@@ -302,6 +304,7 @@ impl Runner {
                 options,
                 effects,
                 repeated_time: Some(time),
+                decoded: None,
                 draws: head.secret.draws(position),
                 is_exact,
                 is_strict: head.choices.is_some(),

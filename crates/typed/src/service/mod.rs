@@ -1,6 +1,7 @@
 //! [`Service`]: the trait that users implement, and its versions.
 
 pub(crate) mod declared;
+pub(crate) mod decoded;
 pub(crate) mod rules;
 pub(crate) mod versions;
 
@@ -11,6 +12,7 @@ use crate::context::options::Options;
 use crate::context::{Context, QueryContext};
 use crate::data::Data;
 use crate::state::State;
+use crate::state::lookahead::Lookahead;
 
 thread_local! {
     /// Set by the default of [`Service::may_receive`]. Rust has no other way to tell it from a
@@ -58,6 +60,14 @@ pub trait Service: State {
 
     /// Answers a query. It sees every command that was answered before it was sent.
     fn query(&self, context: &QueryContext<'_>, query: Self::Query) -> Self::Answer;
+
+    /// Names the rows that a command will read, so that those of several commands are fetched at
+    /// once (docs/services/look-ahead.md). It sees an earlier state, and changes no result.
+    #[inline]
+    fn look_ahead<'a>(&'a self, ahead: &mut Lookahead<'a>, command: &Self::Command) {
+        let _ = command;
+        ahead.is_unused = true;
+    }
 
     /// The version that this program runs until an operator switches to [`Service::RULES`].
     #[must_use]

@@ -13,6 +13,7 @@ use crate::context::options::Options;
 use crate::context::{Context, QueryContext, Scope};
 use crate::data::Data as _;
 use crate::data::schema::{Schema, Types};
+use crate::service::decoded::{Decoded, ignoring_panics};
 use crate::service::{Service, ask_may_receive};
 use crate::state::{self, Part, Saved, Stored};
 
@@ -83,6 +84,13 @@ impl<S> state::Visit<S> for TablesHash<'_> {
 
 pub(crate) trait Rules: Any + Send {
     fn options(&self, defaults: Options) -> Options;
+    /// See [`Decoded::fill`].
+    fn decode_ahead(
+        &self,
+        decoded: &mut Decoded,
+        commands: &mut dyn Iterator<Item = (i64, &[u8])>,
+        decoding: Decoding,
+    );
     fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
     fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome;
     /// The answer to a query that asks why a request is invalid; `None` for any other query.
@@ -127,8 +135,27 @@ impl<S: Service> Rules for S {
         options
     }
 
-    fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome {
-        let decoded = decode_known(command, (scope.is_exact, scope.is_strict), answer)?;
+    fn decode_ahead(
+        &self,
+        decoded: &mut Decoded,
+        commands: &mut dyn Iterator<Item = (i64, &[u8])>,
+        decoding: Decoding,
+    ) {
+        decoded.fill(self, commands, decoding);
+    }
+
+    fn on_command(
+        &mut self,
+        mut scope: Scope<'_>,
+        command: &[u8],
+        answer: &mut Vec<u8>,
+    ) -> Outcome {
+        let position = scope.cluster.position().0;
+        let decoded = match scope.decoded.take().and_then(|it| it.take::<S>(position)) {
+            Some(decoded) => decoded,
+            None => decode_known(command, (scope.is_exact, scope.is_strict), answer)
+                .inspect(|it| ignoring_panics(|ahead| self.look_ahead(ahead, it)))?,
+        };
         let (is_strict, mut context) = (scope.is_strict, Context::new(scope));
         let result = self.execute(&mut context, decoded);
         context.note_answer(&result);

@@ -4,6 +4,7 @@ pub(crate) mod digits;
 pub(crate) mod disk;
 pub(crate) mod indexed;
 pub(crate) mod json_rows;
+pub(crate) mod lookahead;
 mod packing;
 pub(crate) mod table;
 pub(crate) mod timers;

@@ -10,6 +10,7 @@ mod copies;
 mod disk;
 mod edits;
 mod limits;
+mod lookahead;
 mod member;
 mod messages;
 mod migrations;

@@ -13,6 +13,7 @@ use runtime::{Nanos, Now, Ports};
 use serde::Serialize;
 use sim::world::World;
 use wire::cluster::rules::{Alarm, PREPARED, Signal};
+use wire::numbered::batch::{self, Batch};
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 use wire::position::Position;
@@ -130,6 +131,19 @@ impl Member {
         self.append(Entry::Message([&header.encode()[..], request].concat()));
         let (_, answer) = self.cluster.sent.pop().unwrap();
         Marked::<AnswerHeader>::decode(&answer).unwrap().1.to_vec()
+    }
+
+    /// Shows the service a batch whose first number is `distance` after the last request. Returns the
+    /// position of the next request.
+    pub(crate) fn look_ahead(&mut self, sender: &[u8], distance: i64, requests: &[Vec<u8>]) -> i64 {
+        let header = RequestHeader { client: 1, number: self.commands + distance, acknowledged: 0 };
+        let mut bytes = batch::encode_header(&Marked { epoch: 1, header }).to_vec();
+        for request in requests {
+            bytes.extend((request.len() as u16).to_le_bytes().iter().chain(request));
+        }
+        let position = self.cluster.position().0 + 64;
+        self.managed().look_ahead(sender, position, &Batch::decode(&bytes).unwrap());
+        position
     }
 
     /// Asks for the reports of a recipient, and returns whether one comes.

@@ -4,8 +4,8 @@
 use std::marker::PhantomData;
 
 use coracle::typed::{
-    Context, Data, DiskIndexes, DiskTable, HashTable, Index, Options, Previous, QueryContext,
-    Service, State,
+    Context, Data, DiskIndexes, DiskTable, HashTable, Index, Lookahead, Options, Previous,
+    QueryContext, Service, State,
 };
 use serde::{Deserialize, Serialize};
 
@@ -149,6 +149,12 @@ impl<R: Row> Service for History<R> {
         self.balances.update_or_default(payment.from, |it| *it -= i64::from(payment.amount));
         self.balances.update_or_default(payment.to, |it| *it += i64::from(payment.amount));
         Answer::Done
+    }
+
+    fn look_ahead<'a>(&'a self, ahead: &mut Lookahead<'a>, (id, payment): &Self::Command) {
+        self.transfers.prefetch(ahead, id);
+        self.balances.prefetch(ahead, &payment.from);
+        self.balances.prefetch(ahead, &payment.to);
     }
 
     fn query(&self, _: &QueryContext<'_>, query: Query) -> Answer {

@@ -116,6 +116,13 @@ impl Batch {
         Some(self.entry(table.find(widen(hash), is_it)?.1).1)
     }
 
+    /// Brings the places of these keys into the processor's cache. In this loop, the misses overlap.
+    pub fn prefetch(&self, keys: &[&[u8]]) {
+        let Some(Keys { seed, table }) = &self.keys else { return };
+        let is_near = |key: &&&[u8]| table.iter_hash(widen(hash_of(key, *seed))).next().is_some();
+        std::hint::black_box(keys.iter().filter(is_near).count());
+    }
+
     /// Returns whether that has added an entry.
     #[inline]
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {

@@ -22,6 +22,7 @@ use crate::codec::Codec;
 use crate::data::Data;
 use crate::data::record::{Cursor, append};
 use crate::state::indexed::{Conflict, Has, Index, Page};
+use crate::state::lookahead::Lookahead;
 pub use indexes::{DiskIndex, DiskIndexes};
 use indexes::{Entry, set_entries};
 pub use key::{DiskKey, KeyWriter};
@@ -88,6 +89,15 @@ impl<K: Data + DiskKey, V: Data, I: DiskIndexes<V>> DiskTable<K, V, I> {
         K: Borrow<Q>,
     {
         self.rows().get(&encode(key)).is_some()
+    }
+
+    /// Names a row that a command will read or set: see
+    /// [`Service::look_ahead`](crate::Service::look_ahead).
+    pub fn prefetch<'a, Q: DiskKey + ?Sized>(&'a self, ahead: &mut Lookahead<'a>, key: &Q)
+    where
+        K: Borrow<Q>,
+    {
+        ahead.disk.add(self.rows(), encode(key));
     }
 
     /// All rows, in the order of their keys.

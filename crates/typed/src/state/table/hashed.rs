@@ -6,7 +6,7 @@
 use std::borrow::Borrow;
 use std::collections::btree_map::{self, BTreeMap};
 use std::fmt;
-use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::hash::{BuildHasher as _, Hash, Hasher as _, RandomState};
 use std::ops::{Bound, RangeBounds};
 
 use hashbrown::hash_table::Entry;
@@ -15,6 +15,7 @@ use super::facade::table_type;
 use super::journal::Journal;
 use super::{Hashes, Rows, TableOf};
 use crate::data::Data;
+use crate::state::lookahead::{FirstBytes, Lookahead, Touch};
 use crate::state::packing::pack_end;
 
 /// A shard that grows moves all its rows at once. With several, no command waits long for that.
@@ -57,6 +58,16 @@ impl<K: Data + Ord + Hash + Clone, V: Data> HashTable<K, V> {
         let (key, value) = self.0.rows.shards.find_mut(key)?;
         Journal::note(&mut self.0.journal, key, Some(value));
         Some(self.0.sum.update(Hashes::of_key(key), value, change))
+    }
+
+    /// Names a row that a command will read: see [`Service::look_ahead`](crate::Service::look_ahead).
+    #[inline]
+    pub fn prefetch<'a, Q: Hash + ?Sized>(&'a self, ahead: &mut Lookahead<'a>, key: &Q)
+    where
+        K: Borrow<Q>,
+    {
+        let (shard, hash) = self.0.rows.shards.place(key);
+        ahead.add_hashed(&self.0.rows.shards.all[shard], hash);
     }
 
     /// Removes a row, and returns its value.
@@ -142,6 +153,14 @@ impl<K: Ord + Hash, V> HashRows<K, V> {
         K: Borrow<Q>,
     {
         self.shards.remove(key).inspect(|_| self.keys.remove(key).unwrap_or_default())
+    }
+}
+
+impl<K: Hash, V> Touch for hashbrown::HashTable<(K, V)> {
+    fn touch(&self, hash: u64) {
+        let mut bytes = FirstBytes::default();
+        self.iter_hash(hash).take(1).for_each(|row| row.0.hash(&mut bytes));
+        std::hint::black_box(bytes.finish());
     }
 }
 

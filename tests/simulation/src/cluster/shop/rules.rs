@@ -396,6 +396,11 @@ impl<A: Address> Service for Shop<A> {
         Ok(Answer::Executed(receipt))
     }
 
+    fn look_ahead<'a>(&'a self, ahead: &mut typed::Lookahead<'a>, command: &Command) {
+        self.drawn.prefetch(ahead, &command.seat);
+        panic_if(|_| (command.id ^ self.steps).is_multiple_of(7));
+    }
+
     fn query(&self, _: &QueryContext<'_>, (): ()) -> Outcome {
         Ok(Answer::State(self.mark()))
     }
