@@ -7,6 +7,9 @@ use crate::Failure;
 use crate::terminal::connection_flags::ConnectionFlags;
 use crate::terminal::output;
 
+/// So many keys are asked for at once. Rows may be long, and a member keeps only 8 MiB of answers.
+const QUERIES_MAX: usize = 16;
+
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -29,12 +32,17 @@ pub(crate) fn run(Arguments { cluster, table, keys }: &Arguments) -> Result<(), 
         }
     }
     let mut missing = Vec::new();
-    for key in keys {
-        let answer = connection.query(&[ROW, format!("{table}\n{key}").as_bytes()].concat())?;
-        // The answer has the form of a copy with one page.
-        let rows = TableCopy::new([table]).advance(&answer)?;
-        missing.extend(rows.is_empty().then_some(key.as_str()));
-        print(&rows)?;
+    for keys in keys.chunks(QUERIES_MAX) {
+        let ask =
+            |key| connection.start_query(&[ROW, format!("{table}\n{key}").as_bytes()].concat());
+        for (key, mut pending) in
+            keys.iter().zip(keys.iter().map(ask).collect::<Result<Vec<_>, _>>()?)
+        {
+            // The answer has the form of a copy with one page.
+            let rows = TableCopy::new([table]).advance(&pending.wait()?)?;
+            missing.extend(rows.is_empty().then_some(key.as_str()));
+            print(&rows)?;
+        }
     }
     match missing.is_empty() {
         true => Ok(()),
