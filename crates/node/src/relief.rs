@@ -174,7 +174,7 @@ impl Relief {
         if self.index == 0 {
             work = work.and(shared.step_clients(now));
         }
-        Some(if is_spread || self.has_peers { work.due(now.mono + POLL_INTERVAL) } else { work })
+        Some(if is_spread { work.due(now.mono + POLL_INTERVAL) } else { work })
     }
 
     /// Closes the vital parts, for a node that must end although a service does not return. If the
