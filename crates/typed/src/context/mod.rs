@@ -17,7 +17,6 @@ use self::options::Options;
 use self::secret::Draws;
 use crate::codec::Codec;
 use crate::data::Data;
-use crate::service::decoded::Decoded;
 
 /// The circumstances of a command or a timer.
 pub struct Context<'a, S> {
@@ -54,8 +53,6 @@ pub(crate) struct Scope<'a> {
     pub(crate) effects: &'a mut Effects,
     /// Set while a handler is repeated after a return to the checkpoint: its first time.
     pub(crate) repeated_time: Option<i64>,
-    /// `None` for such a handler.
-    pub(crate) decoded: Option<&'a mut Decoded>,
     pub(crate) draws: Draws<'a>,
     /// From format 4 on, floats in JSON are exact, and events must be readable.
     pub(crate) is_exact: bool,

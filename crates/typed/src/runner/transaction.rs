@@ -17,6 +17,7 @@ use wire::counters::table::service::FAILED_HANDLERS;
 use super::Runner;
 use crate::codec::Refusal;
 use crate::context::{Scope, time_of};
+use crate::service::decoded::Decoded;
 use crate::service::rules::{Rules, SavedRebuilt};
 use crate::state::Saved;
 
@@ -116,11 +117,11 @@ impl Handler<'_> {
     fn call(
         self,
         service: &mut dyn Rules,
-        scope: Scope<'_>,
+        (scope, decoded): (Scope<'_>, Option<&mut Decoded>),
         answer: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         match self {
-            Self::Command(_, bytes) => return service.on_command(scope, bytes, answer),
+            Self::Command(_, bytes) => return service.on_command(scope, (bytes, decoded), answer),
             Self::Timer(field) => service.fire(field, Some(scope)),
         }
         Ok(())
@@ -158,12 +159,11 @@ impl Runner {
                 options,
                 effects,
                 repeated_time,
-                decoded: Some(decoded),
                 draws: head.secret.draws(position),
                 is_exact,
                 is_strict: head.choices.is_some(),
             };
-            handler.call(&mut **service, scope, answer)
+            handler.call(&mut **service, (scope, Some(decoded)), answer)
         })?;
         let is_err = self.undoes_err && self.effects.has_answered_err && !self.effects.wants_undo;
         let (is_undone, is_command) =
@@ -304,12 +304,11 @@ impl Runner {
                 options,
                 effects,
                 repeated_time: Some(time),
-                decoded: None,
                 draws: head.secret.draws(position),
                 is_exact,
                 is_strict: head.choices.is_some(),
             };
-            let _as_before = handler.call(&mut **service, scope, &mut answer);
+            let _as_before = handler.call(&mut **service, (scope, None), &mut answer);
         }
         self.stop_if_damaged();
         true

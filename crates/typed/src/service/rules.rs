@@ -91,7 +91,13 @@ pub(crate) trait Rules: Any + Send {
         commands: &mut dyn Iterator<Item = (i64, &[u8])>,
         decoding: Decoding,
     );
-    fn on_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>) -> Outcome;
+    /// The command is not decoded again if it is among those that were decoded ahead.
+    fn on_command(
+        &mut self,
+        scope: Scope<'_>,
+        command: (&[u8], Option<&mut Decoded>),
+        answer: &mut Vec<u8>,
+    ) -> Outcome;
     fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome;
     /// The answer to a query that asks why a request is invalid; `None` for any other query.
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String>;
@@ -146,12 +152,12 @@ impl<S: Service> Rules for S {
 
     fn on_command(
         &mut self,
-        mut scope: Scope<'_>,
-        command: &[u8],
+        scope: Scope<'_>,
+        (command, ahead): (&[u8], Option<&mut Decoded>),
         answer: &mut Vec<u8>,
     ) -> Outcome {
         let position = scope.cluster.position().0;
-        let decoded = match scope.decoded.take().and_then(|it| it.take::<S>(position)) {
+        let decoded = match ahead.and_then(|it| it.take::<S>(position)) {
             Some(decoded) => decoded,
             None => decode_known(command, (scope.is_exact, scope.is_strict), answer)
                 .inspect(|it| ignoring_panics(|ahead| self.look_ahead(ahead, it)))?,

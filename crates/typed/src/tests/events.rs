@@ -58,7 +58,6 @@ impl<T: Data> ClusteredService for Probe<T> {
             options: &options,
             effects: &mut effects,
             repeated_time: None,
-            decoded: None,
             is_exact: self.is_exact,
             is_strict: false,
         });

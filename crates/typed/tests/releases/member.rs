@@ -133,8 +133,8 @@ impl Member {
         Marked::<AnswerHeader>::decode(&answer).unwrap().1.to_vec()
     }
 
-    /// Shows the service a batch whose first number is `distance` after the last request. Returns the
-    /// position of the next request.
+    /// Shows the service a batch whose first number is `distance` after the last request. Returns
+    /// the position of the next request.
     pub(crate) fn look_ahead(&mut self, sender: &[u8], distance: i64, requests: &[Vec<u8>]) -> i64 {
         let header = RequestHeader { client: 1, number: self.commands + distance, acknowledged: 0 };
         let mut bytes = batch::encode_header(&Marked { epoch: 1, header }).to_vec();

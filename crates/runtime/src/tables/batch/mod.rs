@@ -116,7 +116,7 @@ impl Batch {
         Some(self.entry(table.find(widen(hash), is_it)?.1).1)
     }
 
-    /// Brings the places of these keys into the processor's cache. In this loop, the misses overlap.
+    /// Brings the places of these keys into the processor's cache, so that the misses overlap.
     pub fn prefetch(&self, keys: &[&[u8]]) {
         let Some(Keys { seed, table }) = &self.keys else { return };
         let is_near = |key: &&&[u8]| table.iter_hash(widen(hash_of(key, *seed))).next().is_some();

@@ -60,7 +60,8 @@ impl<K: Data + Ord + Hash + Clone, V: Data> HashTable<K, V> {
         Some(self.0.sum.update(Hashes::of_key(key), value, change))
     }
 
-    /// Names a row that a command will read: see [`Service::look_ahead`](crate::Service::look_ahead).
+    /// Names a row that a command will read: see
+    /// [`Service::look_ahead`](crate::Service::look_ahead).
     #[inline]
     pub fn prefetch<'a, Q: Hash + ?Sized>(&'a self, ahead: &mut Lookahead<'a>, key: &Q)
     where
