@@ -10,6 +10,7 @@
 
 // The load on the machine is measured as in `coracle bench`.
 #[path = "../../../crates/bench/src/cpu.rs"]
+#[allow(dead_code)] // Only that command has rivals which start further processes.
 mod cpu;
 mod etcd;
 mod load;

@@ -210,7 +210,7 @@ fn write_and_sync(mut file: File, writes: &Receiver<Write>) {
         let result = file.write_all(&records.concat()).and_then(|()| file.sync_data());
         for write in batch {
             let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
-            (write.on_written)(result.as_ref().map(|()| ()).map_err(copy));
+            (write.on_written)(result.as_ref().copied().map_err(copy));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt as _};
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::WriteOption;
 use openraft::storage::Snapshot;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
 use tokio::io::AsyncReadExt as _;
@@ -148,10 +148,9 @@ async fn serve_member(stream: TcpStream, raft: EchoRaft) -> Result<(), Failure> 
     let mut frames = Framed::new(stream, codec());
     while let Some(frame) = frames.next().await {
         let reply = match decode::<Request>(&frame?).map_err(failure)? {
-            Request::Append(request) => {
-                let result = raft.append_entries(request).await.map_err(failure)?;
-                Reply::Append(AppendEntriesResponse::from(result))
-            }
+            Request::Append(request) => Reply::Append(
+                raft.append_entries(request).await.map_err(failure)?.map_err(Into::into),
+            ),
             Request::Vote(request) => Reply::Vote(raft.vote(request).await.map_err(failure)?),
             Request::Snapshot(vote, meta) => {
                 let snapshot = Snapshot { meta, snapshot: () };
@@ -178,7 +177,8 @@ async fn serve_client(stream: TcpStream, raft: EchoRaft) -> Result<(), Failure> 
         while let Some(frames) = batches.next().await {
             let messages = frames.into_iter().map(|it| it.map(|bytes| Message(bytes.freeze())));
             let messages = messages.collect::<std::io::Result<Vec<Message>>>()?;
-            let results = raft.client_write_many(messages).await.map_err(failure)?;
+            let results =
+                raft.client_write_many(messages, WriteOption::default()).await.map_err(failure)?;
             if sender.send(results).await.is_err() {
                 break;
             }

@@ -11,7 +11,8 @@ use futures_util::{SinkExt as _, StreamExt as _};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, VoteRequest,
+    VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
 use openraft::{BasicNode, OptionalSend};
@@ -47,13 +48,13 @@ pub(crate) enum Request {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Reply {
-    Append(AppendEntriesResponse<Types>),
+    Append(StreamAppendResult<Types>),
     Vote(VoteResponse<Types>),
     Snapshot(SnapshotResponse<Types>),
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(value).map_err(|error| io::Error::other(error.to_string()))
+    postcard::to_vec(value).map_err(|error| io::Error::other(error.to_string()))
 }
 
 pub(crate) fn decode<Value: DeserializeOwned>(bytes: &[u8]) -> io::Result<Value> {
@@ -127,9 +128,9 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         match self.call(Request::Append(request), &option).await {
-            Ok(Reply::Append(reply)) => Ok(reply),
+            Ok(Reply::Append(reply)) => Ok(reply.map_err(Into::into)),
             Ok(_) => Err(RPCError::Unreachable(unexpected_reply())),
             Err(error) => Err(RPCError::Unreachable(error)),
         }
