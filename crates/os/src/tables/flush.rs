@@ -42,11 +42,8 @@ impl Sample {
 
 impl Tree {
     pub(super) fn flush(&mut self, batch: &Sorted<'_>) -> io::Result<Flushed> {
-        let (mut rows, mut removals, mut longest_key) = (0, 0, 0);
-        for (key, value) in batch.iter() {
-            *(if value.is_some() { &mut rows } else { &mut removals }) += 1;
-            longest_key = longest_key.max(key.len() as u64);
-        }
+        let (removals, longest_key) = (batch.removals, batch.longest_key as u64);
+        let rows = batch.count() - removals;
         let (number, has_filters) = (self.batches, self.home.has_filters);
         // Rows differ much in length, so each removal is looked up. The entries of an index do not,
         // are hardly ever replaced, and have no filters that would make a look-up cheap.

@@ -106,13 +106,12 @@ impl Engine for LsmEngine {
 impl LsmVersion {
     /// The coverage of the version that has this batch too.
     fn cover(&self, batch: &Sorted<'_>) -> lsm_tree::Result<Cover> {
-        let keys = || batch.iter().map(|(key, _)| key);
         let recent = &mut *self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         let mut coverage = match &self.coverage {
             Cover::By(coverage) => coverage.clone(),
             Cover::Lacking(_) if !self.tree.home.has_filters => return Ok(Cover::Lacking(0)),
             Cover::Lacking(lost) => {
-                let sample = || keys().step_by(SAMPLE_STEP);
+                let sample = || batch.sample(SAMPLE_STEP);
                 let asked = sample().flat_map(|it| self.tree.files_around(it, 0)).count();
                 let is_rising = 2 * asked < sample().count();
                 let lost =
@@ -125,8 +124,8 @@ impl LsmVersion {
                 self.cover_runs(recent, runs)?
             }
         };
-        let (hashes, batch): (Vec<_>, _) =
-            (keys().map(Filter::get_hash).collect(), self.tree.batches);
+        let hashes: Vec<_> = batch.iter().map(|it| Filter::get_hash(it.0)).collect();
+        let batch = self.tree.batches;
         recent.add(&mut coverage, &hashes, batch..batch + 1);
         Ok(Cover::By(coverage))
     }
@@ -171,6 +170,9 @@ impl LsmVersion {
 
 impl Version for LsmVersion {
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
+        if matches!(self.coverage, Cover::Lacking(_)) && self.tree.ends_before(key) {
+            return Ok(None);
+        }
         let hash = Filter::get_hash(key);
         self.readers.time(hash, || self.find(key, hash))
     }

@@ -68,6 +68,11 @@ impl Tree {
         })
     }
 
+    /// Whether the key lies beyond all files, as rising ones do.
+    pub(super) fn ends_before(&self, key: &[u8]) -> bool {
+        self.runs.iter().filter_map(|it| it.last()).all(|it| it.last_key() < key)
+    }
+
     /// The newest entry for a key from the run `first` on. `end` tells for a file from which
     /// batch on it does not have the key.
     pub(super) fn find(

@@ -27,6 +27,11 @@ const SAVED: u64 = 1 << 63;
 /// Less garbage is not worth a copy, and a smaller array grows by this much.
 const SPARE_BYTES: usize = 32 << 10;
 
+/// So many entries with rising keys get their places in the hash table together.
+const RISEN_MAX: u32 = if cfg!(test) { 4 } else { 64 };
+/// One entry in so many is compared with an earlier one, which is rarely in the cache.
+const FALLEN_STEP: u32 = 13;
+
 /// A key with its new value, or with `None` if it is removed.
 pub type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
 
@@ -50,6 +55,10 @@ struct Keys {
     seed: u64,
     /// The hash and the number of each entry.
     table: HashTable<(u32, u32)>,
+    /// So many entries are in the table. Each later one has a higher key than all before it.
+    count: u32,
+    /// The entry with the highest key. Keys that rise need only be compared with that.
+    highest: Option<u32>,
 }
 
 #[derive(Default)]
@@ -57,6 +66,7 @@ struct Journal {
     /// At the checkpoint.
     count: usize,
     fallen_bytes: usize,
+    highest: Option<u32>,
     /// The entries of that time which have changed, each with where its copy begins in `bytes`.
     saved: Vec<(u32, usize)>,
     bytes: Vec<u8>,
@@ -66,7 +76,12 @@ impl Batch {
     /// Without `has_look_ups`, [`Self::get`] is as slow as a range, and an insert is faster.
     #[must_use]
     pub fn new(has_look_ups: bool) -> Self {
-        let keys = || Keys { seed: RandomState::new().hash_one(0), table: HashTable::new() };
+        let keys = || Keys {
+            seed: RandomState::new().hash_one(0),
+            table: HashTable::new(),
+            count: 0,
+            highest: None,
+        };
         let (bytes, garbage, slots, fallen_bytes, runs, journal) = Default::default();
         Self { bytes, garbage, slots, keys: has_look_ups.then(keys), fallen_bytes, runs, journal }
     }
@@ -97,7 +112,7 @@ impl Batch {
         self.bytes.len() - self.garbage + self.slots.len() * entry_bytes
     }
 
-    /// The size of the entries whose key was below that of a much earlier one. It is next to
+    /// About the size of the entries whose key was below that of a much earlier one. It is next to
     /// nothing for keys that rise, also if they overtake each other, and half for random ones.
     #[must_use]
     pub const fn fallen_bytes(&self) -> usize {
@@ -108,9 +123,17 @@ impl Batch {
     #[inline]
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        let Some(Keys { seed, table }) = &self.keys else {
+        let Some(Keys { seed, table, count, highest }) = &self.keys else {
             return self.range(key..&[key, &[0]].concat(), false).next().map(|it| it.1);
         };
+        let (risen, at) = (&self.slots[*count as usize..], |it: &u64| {
+            decode(&self.bytes[(it & !SAVED) as usize..])
+        });
+        if key > self.entry((*highest)?).0 {
+            return None;
+        } else if risen.first().is_some_and(|it| key >= at(it).0) {
+            return Some(at(&risen[risen.binary_search_by_key(&key, |it| at(it).0).ok()?]).1);
+        }
         let hash = hash_of(key, *seed);
         let is_it = |it: &(u32, u32)| it.0 == hash && self.entry(it.1).0 == key;
         Some(self.entry(table.find(widen(hash), is_it)?.1).1)
@@ -118,9 +141,10 @@ impl Batch {
 
     /// Brings the places of these keys into the processor's cache, so that the misses overlap.
     pub fn prefetch(&self, keys: &[&[u8]]) {
-        let Some(Keys { seed, table }) = &self.keys else { return };
+        let Some(Keys { seed, table, highest: Some(highest), .. }) = &self.keys else { return };
+        let highest = self.entry(*highest).0;
         let is_near = |key: &&&[u8]| table.iter_hash(widen(hash_of(key, *seed))).next().is_some();
-        std::hint::black_box(keys.iter().filter(is_near).count());
+        std::hint::black_box(keys.iter().filter(|it| **it <= highest).filter(is_near).count());
     }
 
     /// Returns whether that has added an entry.
@@ -128,11 +152,17 @@ impl Batch {
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) -> bool {
         let Self { bytes, slots, keys, .. } = self;
         let number = slots.len() as u32;
-        if let Some(Keys { seed, table }) = keys {
+        if let Some(keys) = keys
+            && keys.needs_place(key, bytes, slots)
+        {
+            let Keys { seed, table, count, .. } = keys;
             let hash = hash_of(key, *seed);
             let is_it = |it: &(u32, u32)| it.0 == hash && read(bytes, slots, it.1).0 == key;
             match table.entry(widen(hash), is_it, |it| widen(it.0)) {
-                Place::Vacant(place) => drop(place.insert((hash, number))),
+                Place::Vacant(place) => {
+                    place.insert((hash, number));
+                    *count += 1;
+                }
                 Place::Occupied(place) => {
                     let number = place.get().1;
                     self.change(number, (key, value));
@@ -140,8 +170,8 @@ impl Batch {
                 }
             }
         }
-        if number > 0 && key < self.entry(number / 2).0 {
-            self.fallen_bytes += SLOT_BYTES + stored_length((key, value));
+        if number % FALLEN_STEP == FALLEN_STEP - 1 && key < self.entry(number / 2).0 {
+            self.fallen_bytes += FALLEN_STEP as usize * (SLOT_BYTES + stored_length((key, value)));
         }
         self.slots.push(append(&mut self.bytes, (key, value)));
         if self.runs_mut().is_due(number + 1) {
@@ -158,7 +188,8 @@ impl Batch {
     /// Makes the present entries those to which [`Self::roll_back`] returns.
     #[inline]
     pub fn checkpoint(&mut self) {
-        let Journal { count, fallen_bytes, saved, bytes } = &mut self.journal;
+        let Journal { count, fallen_bytes, highest, saved, bytes } = &mut self.journal;
+        *highest = self.keys.as_ref().and_then(|it| it.highest);
         (*count, *fallen_bytes) = (self.slots.len(), self.fallen_bytes);
         if !saved.is_empty() {
             saved.drain(..).for_each(|(number, _)| self.slots[number as usize] &= !SAVED);
@@ -170,11 +201,12 @@ impl Batch {
 
     /// Passes the key of each entry that it changes to `on_key`.
     pub fn roll_back(&mut self, mut on_key: impl FnMut(&[u8])) {
-        let Journal { count, fallen_bytes, saved, bytes } = std::mem::take(&mut self.journal);
+        let Journal { count, fallen_bytes, highest, saved, bytes } =
+            std::mem::take(&mut self.journal);
         for number in (count as u32..self.slots.len() as u32).rev() {
             let entry = read(&self.bytes, &self.slots, number);
             on_key(entry.0);
-            if let Some(Keys { seed, table }) = &mut self.keys
+            if let Some(Keys { seed, table, .. }) = &mut self.keys
                 && let Ok(it) =
                     table.find_entry(widen(hash_of(entry.0, *seed)), |it| it.1 == number)
             {
@@ -183,6 +215,9 @@ impl Batch {
             self.release(number);
         }
         self.slots.truncate(count);
+        self.keys
+            .iter_mut()
+            .for_each(|it| (it.count, it.highest) = (it.count.min(count as u32), highest));
         self.update_runs(Runs::truncate);
         for (number, start) in saved {
             let entry = decode(&bytes[start..]);
@@ -244,6 +279,26 @@ impl Batch {
             }
             (self.bytes, self.garbage) = (bytes, 0);
         }
+    }
+}
+
+impl Keys {
+    /// Precedes an insert. False if the key is the highest, and can wait for its place.
+    #[inline]
+    fn needs_place(&mut self, key: &[u8], bytes: &[u8], slots: &[u64]) -> bool {
+        let end = slots.len() as u32;
+        let is_highest = self.highest.is_none_or(|it| key > read(bytes, slots, it).0);
+        if !is_highest || end - self.count >= RISEN_MAX {
+            // In a loop of its own, the cache misses overlap.
+            for number in std::mem::replace(&mut self.count, end)..end {
+                let hash = hash_of(read(bytes, slots, number).0, self.seed);
+                self.table.insert_unique(widen(hash), (hash, number), |it| widen(it.0));
+            }
+        }
+        if is_highest {
+            self.highest = Some(end);
+        }
+        !is_highest
     }
 }
 

@@ -15,15 +15,19 @@ use crate::tables::Bytes;
 const TAIL_MAX: u32 = if cfg!(test) { 16 } else { 1 << 13 };
 /// A run is merged into the one before it, unless that is this many times as long.
 const RUN_RATIO: usize = if cfg!(test) { 4 } else { 128 };
+/// Up to this ratio, to sort both runs anew is quicker: that reads the entries in their order.
+const SORT_RATIO: usize = if cfg!(test) { 2 } else { 8 };
 /// For each run that a range searches, so many entries may be merged.
-const CREDIT_OF_RUN: usize = 4;
+const CREDIT_OF_RUN: usize = if cfg!(test) { 4 } else { 64 };
 /// One range merges at most this many entries. Longer runs stay apart.
-const CREDIT_MAX: usize = if cfg!(test) { 64 } else { 1 << 15 };
+const CREDIT_MAX: usize = if cfg!(test) { 64 } else { 1 << 18 };
 /// A run has a copy of one key in so many.
 const FENCE_STEP: usize = 16;
 
 /// So many sorted entries are read together, because each misses the cache.
-const READ_AHEAD: usize = 32;
+const READ_AHEAD: usize = 64;
+/// The first sort looks at so many bytes of a key.
+const HEAD_LENGTH: usize = if cfg!(test) { 16 } else { 48 };
 
 #[derive(Clone, Default)]
 struct Run {
@@ -53,6 +57,10 @@ pub(super) struct Runs {
 pub struct Sorted<'a> {
     bytes: &'a [u8],
     starts: Vec<u64>,
+    /// How many of them have no value.
+    pub removals: u64,
+    /// The length of the longest key.
+    pub longest_key: usize,
 }
 
 /// What a range has yet to read of one run. The greatest is read next.
@@ -141,13 +149,24 @@ impl Runs {
     /// that is rarely read has few merges.
     fn merge(&mut self, batch: &Batch) {
         self.credit = CREDIT_MAX.min(self.credit + CREDIT_OF_RUN * self.all.len());
-        while let Some(index) = self.all.array_windows().position(|[older, newer]| {
-            let length = newer.numbers.len();
-            length <= self.credit && older.numbers.len() <= RUN_RATIO * length
-        }) {
-            let newer = self.all.remove(index + 1);
-            self.credit -= newer.numbers.len();
-            self.all[index] = self.all[index].merged(batch, &newer);
+        let cost = |[older, newer]: &[Arc<Run>; 2]| {
+            let [older, newer] = [older, newer].map(|it| it.numbers.len());
+            (older <= RUN_RATIO * newer).then(|| newer + older.min(SORT_RATIO * newer))
+        };
+        // The cheapest first, so that no entry is merged often.
+        while let Some((cost, index)) =
+            self.all.array_windows().zip(0..).filter_map(|(it, at)| Some((cost(it)?, at))).min()
+            && cost <= self.credit
+        {
+            self.credit -= cost;
+            let (newer, older) = (self.all.remove(index + 1), &self.all[index]);
+            let start = self.all[..index].iter().map(|it| it.numbers.len() as u32).sum::<u32>();
+            self.all[index] = match older.numbers.len() + newer.numbers.len() {
+                length if length == cost => {
+                    Run::of(batch, batch.sort(start..start + length as u32))
+                }
+                _ => older.merged(batch, &newer),
+            };
         }
     }
 }
@@ -157,12 +176,18 @@ impl Batch {
     #[must_use]
     pub fn sorted(&self) -> Sorted<'_> {
         let mut starts = Vec::with_capacity(self.slots.len());
-        self.sort_into(0..self.slots.len() as u32, &mut |equal| {
-            starts.extend(equal.last().map(|it| u64::from(it.1)))
+        // In the order of arrival, that misses no cache.
+        let (mut removals, longest_key) = self.arrivals().fold((0, 0), |(count, length), it| {
+            (count + u64::from(it.1.is_none()), it.0.len().max(length))
+        });
+        self.sort_into(0..self.slots.len() as u32, |equal| {
+            let Some((last, earlier)) = equal.split_last() else { return };
+            removals -= earlier.iter().filter(|it| self.entry(it.1).1.is_none()).count() as u64;
+            starts.push(u64::from(last.1));
         });
         // In a loop of its own, the cache misses overlap.
         starts.iter_mut().for_each(|it| *it = self.slots[*it as usize] & !SAVED);
-        Sorted { bytes: &self.bytes, starts }
+        Sorted { bytes: &self.bytes, starts, removals, longest_key }
     }
 
     /// The last entry of each key in a range, from its start or from its end.
@@ -225,16 +250,37 @@ impl Batch {
 
     fn sort(&self, numbers: Range<u32>) -> Vec<u32> {
         let mut sorted = Vec::with_capacity(numbers.len());
-        self.sort_into(numbers, &mut |equal| sorted.extend(equal.iter().map(|it| it.1)));
+        self.sort_into(numbers, |equal| sorted.extend(equal.iter().map(|it| it.1)));
         sorted
     }
 
     /// Passes on the entries of one key after the other. A comparison of two keys would miss the
-    /// cache twice. So this sorts by eight bytes, and then each group of equal ones by the next.
-    fn sort_into(&self, numbers: Range<u32>, on_key: &mut dyn FnMut(&[Word])) {
-        let mut words: Vec<_> = numbers.map(|it| (0, it)).collect();
+    /// cache twice. So this sorts by the first twelve bytes in which any keys differ. Numbers have
+    /// many equal bytes, so for most keys of an index these decide.
+    fn sort_into(&self, numbers: Range<u32>, mut on_key: impl FnMut(&[Word])) {
+        let Some(first) = numbers.clone().next().map(|it| head_of(self.key(it))) else { return };
+        let mut differences = [0; HEAD_LENGTH];
+        for head in numbers.clone().map(|it| head_of(self.key(it))) {
+            (0..HEAD_LENGTH).for_each(|at| differences[at] |= head[at] ^ first[at]);
+        }
+        let places: Vec<_> = (0..HEAD_LENGTH).filter(|at| differences[*at] != 0).take(12).collect();
+        let word = |key: &[u8]| {
+            places.iter().fold(0, |word, at| word << 8 | u128::from(*key.get(*at).unwrap_or(&0)))
+        };
+        let word = |number: u32| word(self.key(number)) << 32 | u128::from(number);
+        let (mut words, mut group) = (Vec::from_iter(numbers.map(word)), Vec::new());
+        words.sort_unstable();
+        for equal in words.chunk_by(|one, other| one >> 32 == other >> 32) {
+            group.clear();
+            group.extend(equal.iter().map(|it| (0, *it as u32)));
+            if group.len() == 1 { on_key(&group) } else { self.sort_group(&mut group, &mut on_key) }
+        }
+    }
+
+    /// Sorts by eight bytes, and then each group of equal ones by the next.
+    fn sort_group(&self, words: &mut [Word], on_key: &mut dyn FnMut(&[Word])) {
         // The groups still to come, the last first. Their keys begin with `depth` equal bytes.
-        let mut groups = Vec::from_iter((!words.is_empty()).then_some((0..words.len(), 0, false)));
+        let mut groups = SmallVec::<_, 8>::from_iter([(0..words.len(), 0, false)]);
         while let Some((span, depth, is_sorted)) = groups.pop() {
             let group = &mut words[span.clone()];
             if is_sorted {
@@ -260,12 +306,25 @@ impl Batch {
 }
 
 impl<'a> Sorted<'a> {
+    /// How many entries it has.
+    #[must_use]
+    pub const fn count(&self) -> u64 {
+        self.starts.len() as u64
+    }
+
     /// The entries.
     pub fn iter(&self) -> impl Iterator<Item = Entry<'a>> {
         self.starts.chunks(READ_AHEAD).flat_map(|starts| {
-            let entries = starts.iter().map(|it| decode(&self.bytes[*it as usize..]));
-            entries.collect::<SmallVec<_, READ_AHEAD>>()
+            // An entry may end in the next line of the cache.
+            let byte = |at: u64| self.bytes.get(at as usize).copied().unwrap_or(0);
+            std::hint::black_box(starts.iter().fold(0, |sum, it| sum ^ byte(*it) ^ byte(it + 40)));
+            starts.iter().map(|it| decode(&self.bytes[*it as usize..]))
         })
+    }
+
+    /// One key in `step`.
+    pub fn sample(&self, step: usize) -> impl Iterator<Item = &'a [u8]> {
+        self.starts.iter().step_by(step).map(|it| decode(&self.bytes[*it as usize..]).0)
     }
 }
 
@@ -307,6 +366,14 @@ impl PartialEq for Cursor<'_> {
 }
 
 impl Eq for Cursor<'_> {}
+
+/// The first bytes of a key, filled up with zeros.
+#[inline]
+fn head_of(key: &[u8]) -> [u8; HEAD_LENGTH] {
+    let (mut head, length) = ([0; HEAD_LENGTH], key.len().min(HEAD_LENGTH));
+    head[..length].copy_from_slice(&key[..length]);
+    head
+}
 
 /// The first seven bytes, filled up with zeros, and the length up to 8.
 #[inline]

@@ -24,7 +24,13 @@ fn it_equals_a_map_and_its_size_shows_no_undone_insert() {
             let (is_kept, mut next) = (rng.chance(0.7), model.clone());
             batch.checkpoint();
             for _ in 0..rng.below(30) {
-                let key = bytes(rng);
+                let key = match rng.chance(0.5) {
+                    true => bytes(rng),
+                    false => {
+                        [&[255; 5][..], &(next.len() as u64 + rng.below(2)).to_be_bytes()].concat()
+                    }
+                };
+                assert_eq!(batch.get(&key), next.get(&key).map(Option::as_deref));
                 let value = rng.chance(0.8).then(|| bytes(rng).repeat(rng.below(40) as usize));
                 batch.insert(&key, value.as_deref());
                 if is_kept {
@@ -46,7 +52,11 @@ fn it_equals_a_map_and_its_size_shows_no_undone_insert() {
             }
             let sizes = [&batch, &never_undone].map(|it| (it.size(), it.fallen_bytes()));
             assert_eq!(sizes[0], sizes[1]);
-            assert!(round % 20 > 0 || batch.clone().sorted().iter().eq(model.iter().map(borrowed)));
+            if round % 20 == 0 {
+                let (copy, removals) = (batch.clone(), model.values().filter(|it| it.is_none()));
+                assert!(copy.sorted().iter().eq(model.iter().map(borrowed)));
+                assert_eq!(copy.sorted().removals, removals.count() as u64);
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use std::hash::{BuildHasher as _, Hash, Hasher as _, RandomState};
 use std::ops::{Bound, RangeBounds};
 
 use hashbrown::hash_table::Entry;
+use smallvec::SmallVec;
 
 use super::facade::table_type;
 use super::journal::Journal;
@@ -24,6 +25,7 @@ const SHARDS: usize = 64;
 const SHARD_SHIFT: u32 = 48;
 /// A shard with room for this many times its rows gives memory back.
 const SPARSE_FACTOR: usize = 8;
+const ROWS_AHEAD: usize = 16;
 
 /// A [`Table`](super::Table) in which reads and updates by key are several times as fast, such as
 /// for accounts. Inserts, removals and ranges are slower, and each key is kept twice. To read it,
@@ -227,7 +229,18 @@ impl<K: Data + Ord + Hash + Clone, V: Data> Rows<K, V> for HashRows<K, V> {
         &'a self,
         start: Bound<&K>,
     ) -> impl Iterator<Item = (&'a K, &'a V)> + Clone + use<'a, K, V> {
-        self.rows_of(self.keys.range::<K, _>((start, Bound::Unbounded)))
+        let keys = self.keys.range::<K, _>((start, Bound::Unbounded));
+        let mut ahead = keys.clone();
+        // A snapshot reads all rows, and each would wait for the memory by itself.
+        self.rows_of(keys).enumerate().map(move |(index, row)| {
+            if index % ROWS_AHEAD == 0 {
+                let places = ahead.by_ref().take(ROWS_AHEAD).map(|it| self.shards.place(it.0));
+                for (shard, hash) in places.collect::<SmallVec<_, ROWS_AHEAD>>() {
+                    self.shards.all[shard].touch(hash);
+                }
+            }
+            row
+        })
     }
 
     fn set_row(&mut self, key: K, value: V, before: impl FnOnce(&K, Option<&V>)) -> Option<V> {
