@@ -118,14 +118,14 @@ fn show(source: &Source, build: Build, arguments: &Arguments) -> Result<(), Fail
         output::print(format_args!("the service has failed at this event\n"))?;
         return Err(NegativeResult.into());
     }
-    let state = pass.state(0)?;
+    let shown = if arguments.state { usize::MAX } else { RECORDS_SHOWN };
+    let state = pass.state(0, shown.saturating_add(1))?;
     let (count, position) = (pass.count(), pass.position());
     let mut text = format!("state at position {position}, after {count} events:\n");
     text.extend(state.gauges.iter().map(|(it, value)| format!("  {} = {value}\n", printable(it))));
-    let shown = if arguments.state { usize::MAX } else { RECORDS_SHOWN };
     text.extend(state.records.iter().take(shown).map(|(_, it)| format!("  {}\n", printable(it))));
-    if let Some(more @ 1..) = state.records.len().checked_sub(shown) {
-        text += &format!("  and {more} more records: --state prints all\n");
+    if state.records.len() > shown {
+        text += "  and more records: --state prints all\n";
     }
     output::print(format_args!("{text}"))
 }

@@ -194,16 +194,31 @@ impl Replayer {
     /// # Errors
     /// The service panics or fails, or does not finish its snapshot.
     pub fn state(&mut self, mut on_record: impl FnMut(&[u8])) -> Result<(), String> {
-        let (mut pending, mut empty_steps) = (PendingSnapshot::default(), 0);
+        self.first_records(|record| {
+            on_record(record);
+            true
+        })
+    }
+
+    /// Like [`Self::state`], but ends soon after `wants_more` has returned false. The replay cannot
+    /// go on then.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn first_records(
+        &mut self,
+        mut wants_more: impl FnMut(&[u8]) -> bool,
+    ) -> Result<(), String> {
+        let (mut pending, mut empty_steps, mut is_enough) = (PendingSnapshot::default(), 0, false);
         while empty_steps < EMPTY_STEPS_MAX {
             let step = self.host.take_snapshot(&mut pending)?;
             empty_steps += 1;
             pending.drain(|record| {
                 empty_steps = 0;
-                on_record(record);
+                is_enough = is_enough || !wants_more(record);
                 true
             });
-            if step == Step::Done {
+            if step == Step::Done || is_enough {
                 return Ok(());
             }
         }

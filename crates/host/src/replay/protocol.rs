@@ -35,7 +35,7 @@ pub mod request {
     pub const EXPLAIN: u8 = b'x';
     /// Reply: a hash of the service's snapshot.
     pub const STATE_HASH: u8 = b'h';
-    /// Reply: the `StateText`.
+    /// The body may have how many records suffice, in JSON. Reply: the `StateText`.
     pub const STATE: u8 = b't';
     /// Reply: the `RulesState` of a typed service.
     pub const RULES: u8 = b'u';

@@ -118,7 +118,9 @@ impl Server {
                 let result = self.replayer.state(add);
                 reply(socket, &result.map(|()| sum))?;
             }
-            request::STATE => reply(socket, &self.state())?,
+            request::STATE => {
+                reply(socket, &self.state(serde_json::from_slice(body).unwrap_or(usize::MAX)))?
+            }
             request::RULES => reply(socket, &self.rules())?,
             request::REHEARSE => reply(socket, &self.replayer.rehearse())?,
             _ => return Err(format!("unknown request {kind} of coracle replay").into()),
@@ -166,9 +168,12 @@ impl Server {
         })
     }
 
-    fn state(&mut self) -> Result<StateText, String> {
+    fn state(&mut self, records_max: usize) -> Result<StateText, String> {
         let mut records = Vec::new();
-        self.replayer.state(|record| records.push(record.to_vec()))?;
+        self.replayer.first_records(|record| {
+            records.push(record.to_vec());
+            records.len() < records_max
+        })?;
         let records = self.replayer.with_service(|service| {
             let text = |record: &[u8]| Payload::SnapshotRecord(record).text(service);
             records.iter().flat_map(|record| entries(record, text(record))).collect()

@@ -137,7 +137,7 @@ fn states_text(pass: &mut Pass<'_>, builds: &[Build; 2]) -> Result<String, Failu
         }
         None => "the states differ before the first event:\n".to_string(),
     };
-    let states = [pass.state(0)?, pass.state(1)?];
+    let states = [pass.state(0, usize::MAX)?, pass.state(1, usize::MAX)?];
     for (index, build) in builds.iter().enumerate() {
         let unmatched_records = records_not_in(&states[index], &states[1 - index]);
         writeln!(text, "  {build}")?;

@@ -133,8 +133,8 @@ impl<'a> Pass<'a> {
         self.call(index, Worker::explain_batch)
     }
 
-    pub(super) fn state(&mut self, index: usize) -> Result<StateText, Failure> {
-        self.call(index, Worker::state)
+    pub(super) fn state(&mut self, index: usize, count: usize) -> Result<StateText, Failure> {
+        self.call(index, |it| it.state(count))
     }
 
     /// Those of the first build.

@@ -120,9 +120,9 @@ impl Worker {
         self.call(request::STATE_HASH, &[])
     }
 
-    /// The gauges and the snapshot of the service, as text.
-    pub(crate) fn state(&mut self) -> Result<StateText, WorkerError> {
-        self.call(request::STATE, &[])
+    /// The gauges and the snapshot of the service, as text. It may end after `count` records.
+    pub(crate) fn state(&mut self, count: usize) -> Result<StateText, WorkerError> {
+        self.call(request::STATE, count.to_string().as_bytes())
     }
 
     /// The rules of a typed service.
