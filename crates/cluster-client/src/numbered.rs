@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked};
 use wire::time::Nanos;
 
-pub use sending::allow_batches;
+pub use sending::{allow_batches, sends_batches};
 pub use too_long::TooLongAnswer;
 
 /// Gives each message of a client a number, and stores it until it is answered.

@@ -85,21 +85,20 @@ impl ClusteredService for EchoService {
             *messages += 1;
             gauge.iter().for_each(|&gauge| cluster.set_gauge(gauge, *messages));
         };
-        let is_marked = Marked::<RequestHeader>::decode(message).is_some()
-            || OpenEpoch::decode(message).is_some();
-        // A message without a mark may be a numbered message of the first version, or look like one
-        // by chance: see `unmarked_answer`.
-        let unmarked = if is_marked { None } else { RequestHeader::decode_unmarked(message) };
+        let is_marked = || {
+            Marked::<RequestHeader>::decode(message).is_some()
+                || OpenEpoch::decode(message).is_some()
+        };
         match deduplication.admit_in(cluster, message) {
             Admission::Execute { header, payload } => {
                 count(cluster);
                 let _ = cluster.send(session, deduplication.answer(header, payload));
             }
-            Admission::Reply(answer) if is_marked || is_answer_to(answer, message) => {
+            Admission::Reply(answer) if is_marked() || is_answer_to(answer, message) => {
                 let _ = cluster.send(session, answer);
             }
             // The client has already acknowledged the answer to this message.
-            Admission::Ignore if is_marked => {}
+            Admission::Ignore if is_marked() => {}
             // The message has no number, or it is a numbered message of the first version without a
             // stored answer. The service counts the message and sends it back.
             Admission::Reply(_) | Admission::Ignore => {
@@ -108,7 +107,9 @@ impl ClusteredService for EchoService {
                 // message from an unknown client probably looks numbered only by chance, and is
                 // sent back unchanged.
                 let is_known = |client| deduplication.is_known(client);
-                match unmarked.filter(|(header, _)| is_known(header.client)) {
+                match RequestHeader::decode_unmarked(message)
+                    .filter(|(header, _)| is_known(header.client))
+                {
                     Some((header, payload)) => {
                         let _ = cluster.send(session, &unmarked_answer(header, payload));
                     }

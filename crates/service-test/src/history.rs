@@ -22,7 +22,7 @@ use crate::setup::Setup;
 pub(crate) struct Entry {
     pub(crate) event: LogEvent,
     pub(crate) context: Event,
-    pub(crate) timeline: Option<Timeline>,
+    pub(crate) past: (Option<Timeline>, u32),
     /// The open sessions, ascending.
     pub(crate) sessions: Vec<ClusterSessionId>,
     /// The response channel and stream of each session, in the same order.
@@ -62,7 +62,7 @@ impl Entry {
             sessions,
             channels,
             longest_message,
-            timeline: cluster_service::library::timeline(cluster),
+            past: cluster_service::library::past(cluster),
             queries: Vec::new(),
         }
     }

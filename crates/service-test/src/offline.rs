@@ -65,7 +65,8 @@ impl OfflineInstance {
         let mut egress = DiscardingEgress { entry, error, claimed: Vec::new() };
         let cluster =
             Cluster::new(context, &mut requests, &mut egress, &mut self.gauges, &mut failure);
-        let cluster = cluster_service::library::with_timeline(cluster, entry.timeline.as_ref());
+        let (timeline, format) = &entry.past;
+        let cluster = cluster_service::library::with_past(cluster, timeline.as_ref(), *format);
         call(&mut self.instance, &mut cluster.with_aeron(self.aeron.as_ref()))
     }
 

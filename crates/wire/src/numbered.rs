@@ -33,6 +33,7 @@ pub mod attachment;
 pub mod batch;
 pub mod envelope;
 pub mod reports;
+pub mod window;
 
 /// The answer to a message without a number, from a service that accepts only numbered ones. It is
 /// text, so that any client can show it. Clients compare all of its bytes, so the path does not

@@ -124,3 +124,9 @@ impl WindowEntry {
 pub fn allow_batches(numbered: &mut Numbered, allows_batches: bool) {
     numbered.batch = allows_batches.then(Vec::new);
 }
+
+/// What [`allow_batches`] has set.
+#[must_use]
+pub const fn sends_batches(numbered: &Numbered) -> bool {
+    numbered.batch.is_some()
+}

@@ -99,6 +99,11 @@ impl Gate {
         self.format > 0
     }
 
+    /// The format in force; 0 without markers.
+    pub(crate) const fn format(&self) -> u32 {
+        self.format.cast_unsigned()
+    }
+
     /// Whether output leaves at once.
     #[must_use]
     pub const fn is_open(&self) -> bool {

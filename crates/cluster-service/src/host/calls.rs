@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::Host;
 use crate::interface::cluster::Cluster;
-use crate::interface::cluster::library::with_timeline;
+use crate::interface::cluster::library::with_past;
 use crate::interface::managed;
 use crate::interface::service::ClusteredService;
 use crate::panics::panic_text;
@@ -26,7 +26,7 @@ impl Host {
         let cluster = Cluster::new(event, requests, sessions, gauges, failure)
             .with_aeron(aeron.as_ref())
             .with_tail(Some(tail));
-        let mut cluster = with_timeline(cluster, Some(&self.timeline));
+        let mut cluster = with_past(cluster, Some(&self.timeline), self.gate.format());
         catch_unwind(AssertUnwindSafe(|| call(&mut **service, &mut cluster)))
     }
 

@@ -30,6 +30,7 @@ use wire::cluster::log::{
 use wire::cluster::rules::Signal;
 use wire::cluster::{Role, TimeUnit};
 use wire::numbered::batch::Batch;
+use wire::numbered::window::is_question;
 use wire::position::{Position, SessionId};
 
 use crate::config::Config;
@@ -97,6 +98,9 @@ pub(crate) struct Host {
     next_hash_time: i64,
     /// Buffer for one message of a batch; `None` if the service does not accept batches.
     batched_message: Option<Vec<u8>>,
+    /// Whether a client has asked such a service for its window. Until then the log gets no
+    /// markers for that, because Aeron could not read it any more.
+    wants_wide_window: bool,
     directory: PathBuf,
     pub(crate) gate: Gate,
     /// [`Gate::needs_attention`], stored because each message asks for it.
@@ -136,6 +140,7 @@ impl Host {
         };
         Self {
             batched_message: service.accepts_batches().then(Vec::new),
+            wants_wide_window: false,
             service,
             event,
             requests: Requests::default(),
@@ -376,11 +381,13 @@ impl Host {
         if session.is_some() && !self.sessions.is_open(id) {
             return;
         }
-        if self.batched_message.is_some()
-            && session.is_some()
-            && let Some(batch) = Batch::decode(payload)
-        {
-            return self.on_batch(session, batch);
+        if self.batched_message.is_some() && session.is_some() {
+            if let Some(batch) = Batch::decode(payload) {
+                return self.on_batch(session, batch);
+            } else if is_question(payload) && !std::mem::replace(&mut self.wants_wide_window, true)
+            {
+                self.report_vote();
+            }
         }
         self.deliver(session, payload);
     }

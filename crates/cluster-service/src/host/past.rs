@@ -61,8 +61,9 @@ impl Host {
         let Event { position, service_id, .. } = self.event;
         let (vote, format) = (self.gate.vote(position), self.managed().map(|it| it.format()));
         let (is_typed, format) = (format.is_some(), format.unwrap_or(0).cast_signed());
-        // Keys need a format as a state hash does. Without a hash, each fingerprint is 0.
-        let has_hash = vote.has_hash || self.agrees(|it| it.accepts_callers());
+        // Keys and the wide window need a format too. Without a hash, each fingerprint is 0.
+        let has_hash =
+            vote.has_hash || self.wants_wide_window || self.agrees(|it| it.accepts_callers());
         let format = vote.format.max(format);
         let vote = StateVote { service_id, is_typed, format, has_hash, ..vote };
         self.requests.push(&vote, position);

@@ -146,6 +146,8 @@ pub struct Cluster<'a> {
     tail: Option<&'a mut Tail>,
     /// Without one, keys age by the time of the log.
     timeline: Option<&'a Timeline>,
+    /// The format that the last marker has named.
+    pub(crate) format: u32,
 }
 
 impl<'a> Cluster<'a> {
@@ -158,7 +160,8 @@ impl<'a> Cluster<'a> {
         gauges: &'a mut Gauges,
         failure: &'a mut Option<String>,
     ) -> Self {
-        Self { event, requests, egress, gauges, failure, aeron: None, tail: None, timeline: None }
+        let (aeron, tail, timeline, format) = (None, None, None, 0);
+        Self { event, requests, egress, gauges, failure, aeron, tail, timeline, format }
     }
 
     /// The time by which idempotency keys age, in milliseconds.

@@ -32,13 +32,16 @@ mod forgetting;
 mod keys;
 mod numbered_only;
 mod records;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod window;
 
 use std::collections::BTreeMap;
 
+use wire::cluster::rules::DEFAULTS_FORMAT;
 use wire::numbered::attachment::Attachment;
+use wire::numbered::window::{NARROW_WINDOW, QUESTION_EPOCH, WIDE_WINDOW, answer};
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
 pub use self::disk_keys::DiskKeys;
@@ -52,7 +55,8 @@ use crate::interface::cluster::Cluster;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeduplicationLimits {
     /// How many messages a client may send before it acknowledges an answer. At most that many
-    /// answers are stored for its current epoch, and as many for an earlier one.
+    /// answers are stored for its current epoch, and as many for an earlier one. The default,
+    /// 4096, counts as 16,384 from format 9 on, except in [`Deduplication::admit`].
     pub window: usize,
     /// How many clients are remembered besides those with an open session.
     ///
@@ -66,7 +70,7 @@ pub struct DeduplicationLimits {
 
 impl Default for DeduplicationLimits {
     fn default() -> Self {
-        Self { window: 4096, clients: 1024 }
+        Self { window: NARROW_WINDOW, clients: 1024 }
     }
 }
 
@@ -153,23 +157,44 @@ impl Deduplication {
     }
 
     /// Like [`Deduplication::admit`], but never forgets a client whose session is open.
+    #[inline]
     pub fn admit_in<'s, 'm>(
         &'s mut self,
         cluster: &Cluster<'_>,
         message: &'m [u8],
     ) -> Admission<'s, 'm> {
-        self.admit_among(message, Some(cluster.sessions()))
+        self.admit_among(message, Some(cluster))
     }
 
+    #[inline]
     fn admit_among<'s, 'm>(
+        &'s mut self,
+        message: &'m [u8],
+        cluster: Option<&Cluster<'_>>,
+    ) -> Admission<'s, 'm> {
+        self.forgotten = None;
+        match Marked::<RequestHeader>::decode(message) {
+            Some((request, payload)) => {
+                self.admit_marked(request, payload, cluster.map_or(0, |it| it.format))
+            }
+            None => self.admit_unmarked(message, cluster.map(Cluster::sessions)),
+        }
+    }
+
+    /// How many answers of a client with epochs are stored.
+    const fn window(&self, format: u32) -> usize {
+        match self.limits.window {
+            NARROW_WINDOW if format >= DEFAULTS_FORMAT => WIDE_WINDOW,
+            window => window,
+        }
+    }
+
+    #[inline(never)]
+    fn admit_unmarked<'s, 'm>(
         &'s mut self,
         message: &'m [u8],
         sessions: OpenSessions<'_>,
     ) -> Admission<'s, 'm> {
-        self.forgotten = None;
-        if let Some((request, payload)) = Marked::<RequestHeader>::decode(message) {
-            return self.admit_marked(request, payload);
-        }
         if let Some(request) = OpenEpoch::decode(message) {
             let answer = self.open_epoch(request, sessions);
             return Admission::Reply(self.shared.reply_with(&answer.encode()));
@@ -205,23 +230,27 @@ impl Deduplication {
         Admission::Reply(self.shared.reply_with(&refusal.encode()))
     }
 
+    #[inline(always)]
     fn admit_marked<'s, 'm>(
         &'s mut self,
         request: Marked<RequestHeader>,
         payload: &'m [u8],
+        format: u32,
     ) -> Admission<'s, 'm> {
-        let Marked { epoch, header } = request;
+        let (Marked { epoch, header }, answers_max) = (request, self.window(format));
         let (client, mut number) = (header.client, 1);
         let mut status = AnswerStatus::Forgotten;
         if epoch == i64::MAX {
             Attachment::from_request(&request, payload)
                 .into_iter()
                 .for_each(|it| self.on_attachment(it));
+        } else if epoch == QUESTION_EPOCH && format >= DEFAULTS_FORMAT {
+            return Admission::Reply(self.shared.reply_with(&answer(client, answers_max)));
         }
         if let Some(window) = self.marked.get_mut(&client) {
             if window.epoch == epoch && header.acknowledged < window.next {
                 self.is_executing_marked = true;
-                return window.admit(header, payload, self.limits.window, &mut self.shared);
+                return window.admit(header, payload, answers_max, &mut self.shared);
             }
             number = window.next;
             // `earlier` is the last old epoch in which a message was executed. So no message was
@@ -231,7 +260,7 @@ impl Deduplication {
             {
                 if earlier.epoch == epoch && header.number < earlier.next {
                     // The message was executed.
-                    let answer = window::find_answer(&earlier.answers, earlier.next, header.number);
+                    let answer = earlier.answers.find(earlier.next, header.number);
                     return answer.map_or(Admission::Ignore, Admission::Reply);
                 }
                 // The refusal names the first message of `epoch` that was not executed. In the
@@ -285,10 +314,11 @@ impl Deduplication {
     /// # Panics
     /// If `header` is not the last one that [`Deduplication::admit`] returned for this client.
     /// Continuing with a wrong header could execute a message twice or never.
+    #[inline]
     pub fn answer(&mut self, header: RequestHeader, payload: &[u8]) -> &[u8] {
         let RequestHeader { client, number, .. } = header;
         self.keys.on_answer(payload);
-        let Self { plain, marked, shared, .. } = self;
+        let Self { plain, marked, .. } = self;
         // A client of the first version and one with epochs may have the same name. The one whose
         // message was admitted last is searched first. The other one is searched too, because the
         // service may admit messages of other clients before it answers this one.
@@ -296,7 +326,7 @@ impl Deduplication {
         let mut windows = search_order.into_iter().filter_map(|clients| clients.get_mut(&client));
         let window = windows.find(|window| window.next == number);
         let window = window.unwrap_or_else(|| panic!("{header:?} was not admitted"));
-        window.answer(client, payload, shared)
+        window.answer(client, payload)
     }
 
     /// The client that the last call of [`Deduplication::admit`] forgot, because it has left or

@@ -33,7 +33,7 @@ pub enum FingerprintRule {
 pub enum NotActivated {
     /// This member does not lead.
     NotLeader,
-    /// No service has a state hash or idempotency keys, so the format would change nothing.
+    /// No service needs a format: it would change nothing.
     NoStateHash,
     /// This member is down, or one of its programs lacks the format.
     Lacking(MemberId),

@@ -184,7 +184,7 @@ impl Recorder {
             is_active: format > 0,
             format,
             logged_format: format,
-            is_new: own().all(|it| it.is_new) && own().any(|it| it.has_hash),
+            is_new: own().all(|it| it.is_new) && own().next().is_some(),
             is_holding: own().any(|it| it.released_position < i64::MAX),
             keep_snapshots: self.logged_keep_snapshots().cast_signed(),
             wait: Wait::resume(self.logged_wait_s(), now),
@@ -193,8 +193,9 @@ impl Recorder {
         self.votes.is_witness_waived = false;
         // Only Coracle runs typed services, so the other members need not be heard first.
         let is_typed = self.own_votes().any(|it| it.is_typed);
+        let is_new = self.term.is_new && self.own_votes().any(|it| it.has_hash);
         let own_id = self.own_votes().next().map(|it| MemberId(it.member_id));
-        if self.term.is_new && is_typed && own_id.is_some_and(|it| self.is_heard(it, now)) {
+        if is_new && is_typed && own_id.is_some_and(|it| self.is_heard(it, now)) {
             self.activate_common_format(now);
         }
     }
@@ -220,9 +221,10 @@ impl Recorder {
         self.term.logged_format >= RUNNING_TIME_FORMAT
     }
 
-    /// Whether this is a new cluster that waits to hear all its members before it activates.
-    pub(crate) const fn awaits_members(&self) -> bool {
-        self.term.is_new && !self.term.is_active
+    /// Whether this is a new cluster that waits to hear all its members before it activates. A
+    /// service on bytes may come to need a format only within the term.
+    pub(crate) fn awaits_members(&self) -> bool {
+        self.term.is_new && !self.term.is_active && self.own_votes().any(|it| it.has_hash)
     }
 
     /// Puts the newest format in force, with the next entries.

@@ -62,7 +62,7 @@ impl Runner {
     /// Decoding and looking ahead run the user's code. So they get only commands that the service
     /// is about to see anyway, and mark the position that would skip each.
     pub(super) fn decode_ahead(&mut self, sender: &[u8], first: i64, batch: &Batch<'_>) {
-        if self.head.rules == 0 || !expect_batch(&self.answers, sender, batch) {
+        if self.head.rules == 0 || !expect_batch(&self.answers, sender, batch, self.head.format) {
             return;
         }
         // The repetition of a skipped command is known by its key alone.

@@ -25,9 +25,10 @@ pub const fn unreadable_event(length: usize) -> EventTooLong {
 /// The same handle with a shorter lifetime.
 #[inline]
 pub fn reborrow<'a>(cluster: &'a mut Cluster<'_>) -> Cluster<'a> {
-    let Cluster { event, requests, egress, gauges, failure, aeron, tail, timeline } = cluster;
-    let (aeron, tail, timeline) = (*aeron, tail.as_deref_mut(), *timeline);
-    Cluster { event, requests, egress: *egress, gauges, failure, aeron, tail, timeline }
+    let Cluster { event, requests, egress, gauges, failure, aeron, tail, timeline, format } =
+        cluster;
+    let (aeron, tail, timeline, format) = (*aeron, tail.as_deref_mut(), *timeline, *format);
+    Cluster { event, requests, egress: *egress, gauges, failure, aeron, tail, timeline, format }
 }
 
 /// Asks for an entry of the log. All members ask, and the leader appends it.
@@ -46,17 +47,21 @@ pub fn on_failed_handler(cluster: &mut Cluster<'_>, position: i64, cause: Option
     cluster.egress.on_failed_handler(position, cause);
 }
 
-/// What a tool needs in order to repeat this event with [`with_timeline`].
+/// What a tool needs in order to repeat this event with [`with_past`].
 #[must_use]
-pub fn timeline(cluster: &Cluster<'_>) -> Option<Timeline> {
-    cluster.timeline.map(|it| it.at(cluster.event.millis()))
+pub fn past(cluster: &Cluster<'_>) -> (Option<Timeline>, u32) {
+    (cluster.timeline.map(|it| it.at(cluster.event.millis())), cluster.format)
 }
 
-/// Sets the timeline by which idempotency keys age.
+/// Sets the timeline by which idempotency keys age, and the format in force.
 #[inline]
 #[must_use]
-pub fn with_timeline<'a>(cluster: Cluster<'a>, timeline: Option<&'a Timeline>) -> Cluster<'a> {
-    Cluster { timeline, ..cluster }
+pub fn with_past<'a>(
+    cluster: Cluster<'a>,
+    timeline: Option<&'a Timeline>,
+    format: u32,
+) -> Cluster<'a> {
+    Cluster { timeline, format, ..cluster }
 }
 
 /// For simulations, whose runs should fill many files. Call it in `on_start`.

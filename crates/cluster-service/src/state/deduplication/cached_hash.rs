@@ -2,7 +2,6 @@
 //!
 //! A service asks about once a second. Most answers are acknowledged sooner, and are never hashed.
 
-use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The hash of the data beside it, or 0 if that is not known. It is no part of the state, so all
@@ -38,35 +37,6 @@ impl Eq for CachedHash {}
 impl PartialEq for CachedHash {
     fn eq(&self, _: &Self) -> bool {
         true
-    }
-}
-
-/// An answer with its header.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct StoredAnswer {
-    bytes: Vec<u8>,
-    hash: CachedHash,
-}
-
-impl StoredAnswer {
-    pub(super) fn new(bytes: Vec<u8>) -> Self {
-        Self { bytes, hash: CachedHash::default() }
-    }
-
-    pub(super) fn hash(&self) -> u64 {
-        self.hash.get_or_compute(|| hash_of(&self.bytes))
-    }
-
-    pub(super) fn into_buffer(self) -> Vec<u8> {
-        self.bytes
-    }
-}
-
-impl Deref for StoredAnswer {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

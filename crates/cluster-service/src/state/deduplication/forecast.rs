@@ -10,13 +10,17 @@ use crate::disk::Prefetch;
 /// Returns false unless the messages are the next ones of their client, and its window has room for
 /// all. `sender` is the principal of their session.
 #[must_use]
-pub fn expect_batch(deduplication: &Deduplication, sender: &[u8], batch: &Batch<'_>) -> bool {
-    let Deduplication { marked, keys, limits, .. } = deduplication;
+pub fn expect_batch(
+    deduplication: &Deduplication,
+    sender: &[u8],
+    batch: &Batch<'_>,
+    format: u32,
+) -> bool {
+    let (Deduplication { marked, keys, .. }, room) = (deduplication, deduplication.window(format));
     let Some((first, _)) = batch.clone().next() else { return false };
     let (header, window) = (first.header, marked.get(&first.header.client));
     let is_next = window.is_some_and(|it| (it.epoch, it.next) == (first.epoch, header.number));
-    if !is_next || (header.number - header.acknowledged) as usize + batch.len() > limits.window + 1
-    {
+    if !is_next || (header.number - header.acknowledged) as usize + batch.len() > room + 1 {
         return false;
     }
     let mut prefetch = Prefetch::default();

@@ -85,12 +85,12 @@ mod tests {
     /// Opens an epoch, and attaches it to the session with the client's number.
     fn connect(state: &mut Deduplication, client: i64, sessions: OpenSessions<'_>) -> Attachment {
         let open = OpenEpoch { client, current: 0 }.encode();
-        let Admission::Reply(reply) = state.admit_among(&open, sessions) else {
+        let Admission::Reply(reply) = state.admit_unmarked(&open, sessions) else {
             panic!("no epoch")
         };
         let epoch = EpochOpened::decode(reply).unwrap().epoch;
         let attachment = Attachment { client, epoch, session: Some(client) };
-        assert!(matches!(state.admit_among(&attachment.encode(), sessions), Admission::Reply(_)));
+        assert!(matches!(state.admit(&attachment.encode()), Admission::Reply(_)));
         attachment
     }
 

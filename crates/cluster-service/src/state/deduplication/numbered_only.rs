@@ -19,7 +19,7 @@ impl Deduplication {
     ) -> Admission<'s, 'm> {
         self.forgotten = None;
         if let Some((request, payload)) = Marked::<RequestHeader>::decode(message) {
-            return self.admit_marked(request, payload);
+            return self.admit_marked(request, payload, cluster.format);
         }
         // The first version of the request header has no mark.
         let is_first_version =

@@ -22,12 +22,11 @@
 //! or are 0. `admission` is [`Window::last_admission`]: the client with the lowest value has been
 //! silent for the longest time.
 
-use std::collections::VecDeque;
 use std::ops::Bound;
 
 use wire::numbered::{AnswerHeader, Marked};
 
-use super::cached_hash::StoredAnswer;
+use super::stored::StoredAnswers;
 use super::window::{EarlierEpoch, Window};
 use super::{Deduplication, RestoreError};
 
@@ -135,8 +134,8 @@ impl Deduplication {
                 .then(|| marked_record(client, window));
             let session = window.session.filter(|_| last < Some(RecordKey::Marked(client, (0, 1))));
             let session = session.map(|it| answer_record(SESSION, client, &it.to_le_bytes()));
-            let earlier = window.earlier.iter().flat_map(|earlier| &earlier.answers);
-            let answers = earlier.chain(&window.answers).filter(move |answer| {
+            let earlier = window.earlier.iter().flat_map(|earlier| earlier.answers.iter());
+            let answers = earlier.chain(window.answers.iter()).filter(move |answer| {
                 answer_key(answer).is_some_and(|key| last < Some(RecordKey::Marked(client, key)))
             });
             client_record
@@ -216,13 +215,13 @@ impl Deduplication {
             _ => return None,
         };
         // An answer is found by its distance from the last one, so the numbers must have no gaps.
-        let previous = answers.back().and_then(|answer| AnswerHeader::decode(answer));
+        let previous = answers.iter().next_back().and_then(AnswerHeader::decode);
         let is_next = previous.is_none_or(|(previous, _)| header.number == previous.number + 1);
         let is_executed = (first..next).contains(&header.number);
         if header.client != client || !is_executed || !is_next {
             return None;
         }
-        answers.push_back(StoredAnswer::new(answer.to_vec()));
+        answers.push(answer, &[]);
         window.hash.clear();
         Some(())
     }
@@ -250,7 +249,7 @@ fn decode_earlier(
         return Some(None);
     }
     let is_possible = (1..current_epoch).contains(&epoch) && 1 <= first && first < next;
-    let earlier = EarlierEpoch { epoch, first, next, answers: VecDeque::new() };
+    let earlier = EarlierEpoch { epoch, first, next, answers: StoredAnswers::default() };
     (is_possible && next <= current_first).then_some(Some(earlier))
 }
 

@@ -312,3 +312,30 @@ fn messages_of_other_formats_are_ignored() {
     let epoch = open_epoch(&mut marked_only, 5, 0).epoch;
     assert!(execute(&mut marked_only, &epoch_request(epoch, 5, 1, 0)));
 }
+
+#[test]
+fn only_the_default_window_widens_and_only_in_format_9() {
+    use wire::numbered::window::{of_answer, question};
+
+    use crate::interface::cluster::library::with_past;
+    use crate::tools::test_handle::TestHandle;
+
+    for (window, format, told, executed) in
+        [(4_096, 8, None, 4_096), (4_096, 9, Some(16_384), 16_384), (64, 9, Some(64), 64)]
+    {
+        let mut handle = TestHandle::default();
+        let cluster = with_past(handle.cluster_at(0), None, format);
+        let mut state = Deduplication::marked_only(DeduplicationLimits { window, clients: 2 });
+        state.admit(&OpenEpoch { client: 7, current: 0 }.encode());
+        let hash = state.state_hash();
+        let Admission::Reply(reply) = state.admit_in(&cluster, &question(7)) else { panic!() };
+        assert_eq!((of_answer(reply), state.state_hash()), (told, hash));
+        let is_executed = |number: &i64| {
+            let header = RequestHeader { client: 7, number: *number, acknowledged: 0 };
+            let message = Marked { epoch: 1, header }.encode();
+            matches!(state.admit_in(&cluster, &message), Admission::Execute { .. })
+                && !state.answer(header, b"").is_empty()
+        };
+        assert_eq!((1..20_000).take_while(is_executed).count(), executed);
+    }
+}

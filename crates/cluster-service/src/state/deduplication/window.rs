@@ -2,12 +2,11 @@
 //! may have to be sent again. Each process of a client sends its messages in a new epoch: see the
 //! parent module.
 
-use std::collections::VecDeque;
-
 use wire::numbered::{AnswerHeader, AnswerStatus, Marked, RequestHeader};
 
 use super::Admission;
-use super::cached_hash::{CachedHash, StoredAnswer, hash_of};
+use super::cached_hash::{CachedHash, hash_of};
+use super::stored::StoredAnswers;
 
 /// The state of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +22,7 @@ pub(super) struct Window {
     pub(super) last_admission: u64,
     /// The stored answers with their headers, oldest first. The last one belongs to the message
     /// before `next`.
-    pub(super) answers: VecDeque<StoredAnswer>,
+    pub(super) answers: StoredAnswers,
     pub(super) earlier: Option<EarlierEpoch>,
     /// The session that the process of the current epoch has named last.
     pub(super) session: Option<i64>,
@@ -39,7 +38,7 @@ pub(super) struct EarlierEpoch {
     /// Number of the last message that was executed, plus one.
     pub(super) next: i64,
     /// The answers that the process of that epoch had not acknowledged.
-    pub(super) answers: VecDeque<StoredAnswer>,
+    pub(super) answers: StoredAnswers,
 }
 
 /// State that all clients share.
@@ -49,8 +48,6 @@ pub(super) struct Shared {
     pub(super) admissions: u64,
     /// Buffer for a refusal or for the answer to a request for an epoch. Neither is stored.
     reply: Vec<u8>,
-    /// Buffers of acknowledged answers, reused for new answers.
-    free_buffers: Vec<Vec<u8>>,
 }
 
 impl Default for Window {
@@ -60,7 +57,7 @@ impl Default for Window {
             first: 1,
             next: 1,
             last_admission: 0,
-            answers: VecDeque::new(),
+            answers: StoredAnswers::default(),
             earlier: None,
             session: None,
             hash: CachedHash::default(),
@@ -78,6 +75,7 @@ impl EarlierEpoch {
 impl Window {
     /// Decides what to do with a message of the current epoch. Only the message with the number
     /// `next` is executed, and only while fewer than `answers_max` answers are stored.
+    #[inline(always)]
     pub(super) fn admit<'s, 'm>(
         &'s mut self,
         header: RequestHeader,
@@ -87,44 +85,35 @@ impl Window {
     ) -> Admission<'s, 'm> {
         let RequestHeader { client, number, acknowledged } = header;
         shared.count_admission(self);
-        // Removes the answers that the client has received. The left side is the number of the
-        // oldest stored answer.
-        while self.next - (self.answers.len() as i64) <= acknowledged {
-            let Some(answer) = self.answers.pop_front() else { break };
-            shared.free_buffers.push(answer.into_buffer());
+        let unacknowledged = usize::try_from(self.next - 1 - acknowledged).unwrap_or(0);
+        if let received @ 1.. = self.answers.len().saturating_sub(unacknowledged) {
+            self.answers.remove(received);
         }
         if number == self.next && self.answers.len() < answers_max {
             return Admission::Execute { header, payload };
         }
         if number < self.next {
-            let answer = find_answer(&self.answers, self.next, number);
+            let answer = self.answers.find(self.next, number);
             return answer.map_or(Admission::Ignore, Admission::Reply);
         }
         let refusal = AnswerHeader { client, number: self.next, status: AnswerStatus::Expected };
-        Admission::Reply(self.encode(refusal, &mut shared.reply))
+        Admission::Reply(match self.epoch {
+            0 => shared.reply_with(&refusal.encode()),
+            epoch => shared.reply_with(&Marked { epoch, header: refusal }.encode()),
+        })
     }
 
     /// Stores the answer to the message with the number `next`, which was just executed. Returns
     /// the answer with its header.
-    pub(super) fn answer(&mut self, client: i64, payload: &[u8], shared: &mut Shared) -> &[u8] {
+    #[inline]
+    pub(super) fn answer(&mut self, client: i64, payload: &[u8]) -> &[u8] {
         let header = AnswerHeader { client, number: self.next, status: AnswerStatus::Executed };
-        let mut answer = shared.free_buffers.pop().unwrap_or_default();
-        self.encode(header, &mut answer);
-        answer.extend_from_slice(payload);
         self.next += 1;
         self.hash.clear();
-        self.answers.push_back(StoredAnswer::new(answer));
-        self.answers.back().map_or(&[], |answer| answer)
-    }
-
-    /// Writes a header in the format of the client's version.
-    fn encode<'b>(&self, header: AnswerHeader, buffer: &'b mut Vec<u8>) -> &'b [u8] {
-        buffer.clear();
         match self.epoch {
-            0 => buffer.extend_from_slice(&header.encode()),
-            epoch => buffer.extend_from_slice(&Marked { epoch, header }.encode()),
+            0 => self.answers.push(&header.encode(), payload),
+            epoch => self.answers.push(&Marked { epoch, header }.encode(), payload),
         }
-        buffer
     }
 
     /// Ends the epoch, because the next process of the client opens a new one. Returns the last
@@ -168,9 +157,8 @@ impl Window {
             hash = hash.wrapping_add(hash_of(words.as_flattened()));
         }
         hash = hash.wrapping_add(self.session_hash(client));
-        let earlier = self.earlier.iter().flat_map(|earlier| &earlier.answers);
-        let answers = self.answers.iter().chain(earlier).map(StoredAnswer::hash);
-        answers.fold(hash, u64::wrapping_add)
+        let earlier = self.earlier.iter().flat_map(|earlier| earlier.answers.hashes());
+        self.answers.hashes().chain(earlier).fold(hash, u64::wrapping_add)
     }
 }
 
@@ -183,20 +171,10 @@ impl Shared {
     }
 
     /// Counts a message or a new epoch, and stores the count as the client's last admission.
+    #[inline]
     pub(super) fn count_admission(&mut self, window: &mut Window) {
         self.admissions += 1;
         window.last_admission = self.admissions;
         window.hash.clear();
     }
-}
-
-/// Finds the answer to the message `number`. The last of `answers` belongs to the message before
-/// `next`.
-pub(super) fn find_answer(
-    answers: &VecDeque<StoredAnswer>,
-    next: i64,
-    number: i64,
-) -> Option<&[u8]> {
-    let index_from_end = usize::try_from(next - 1 - number).ok()?;
-    answers.iter().rev().nth(index_from_end).map(|answer| &**answer)
 }

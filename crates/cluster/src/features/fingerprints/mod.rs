@@ -20,8 +20,8 @@ use crate::features::{Feature, Member, Route, Rows};
 
 wire::counters! {
     pub const COUNTERS;
-    /// The format in force: the earlier one until the newest is activated. Exists if a service has
-    /// a state hash or idempotency keys.
+    /// The format in force: the earlier one until the newest is activated. Exists if a service
+    /// needs a format.
     FORMAT = 953, "Cluster format" => "member_format";
     /// Why output waits for long: 1 the state of this member is not confirmed yet; on the leader
     /// also 2 too few services vote, 3 they disagree, 4 none is a witness. Otherwise 0.

@@ -222,6 +222,18 @@ fn only_a_new_typed_cluster_begins_with_the_newest_format_unheard() {
 }
 
 #[test]
+fn a_new_cluster_gets_a_format_only_once_a_service_needs_one() {
+    for is_typed in [false, true] {
+        let own = vote(0, A, Position(0), 0);
+        let own = StateVote { format: 0, is_new: true, has_hash: false, is_typed, ..own };
+        let mut leader = Leader::with(own);
+        assert!(!leader.recorder.is_active() && !leader.recorder.awaits_members());
+        leader.recorder.on_vote(StateVote { is_new: false, has_hash: true, ..own }, leader.now);
+        assert!(leader.recorder.awaits_members());
+    }
+}
+
+#[test]
 fn a_new_cluster_begins_with_no_format_that_a_member_lacks() {
     for newest_format in [4, 5, 6] {
         let own =
