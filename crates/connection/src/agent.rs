@@ -179,10 +179,10 @@ impl<H: Host> ConnectionAgent<H> {
         let Exchange { events, unsent, .. } = &mut self.exchange;
         let delivered = events.len();
         let taken = self.mailbox.synchronize(events, unsent, now.mono);
-        self.is_busy |= delivered + taken > 0;
-        let work = work?.and(Work::done(taken));
+        self.is_busy |= delivered > 0 || taken.done > 0;
+        let work = work?.and(taken);
         // The driver comes first in the next pass, and then finds these messages.
-        Ok(if taken > 0 { work.and(self.send(now)?) } else { work })
+        Ok(if taken.done > 0 { work.and(self.send(now)?) } else { work })
     }
 
     fn keep_link(&mut self, now: Now) -> Result<Work, ConnectionError> {

@@ -14,7 +14,16 @@ thread_local! {
 
 /// Polls `future` on this thread until it is ready, or returns `None` after `timeout`. The caller
 /// may then pass the same future again, for example after it has checked for signals.
-pub fn block_on<F: Future>(mut future: Pin<&mut F>, timeout: Duration) -> Option<F::Output> {
+pub fn block_on<F: Future>(future: Pin<&mut F>, timeout: Duration) -> Option<F::Output> {
+    block_on_with(future, timeout, thread::park_timeout)
+}
+
+/// Calls `wait` with the remaining time before each further poll. The waker unparks this thread.
+pub(crate) fn block_on_with<F: Future>(
+    mut future: Pin<&mut F>,
+    timeout: Duration,
+    mut wait: impl FnMut(Duration),
+) -> Option<F::Output> {
     // The thread's waker is gone while its other thread-local values are dropped.
     let waker = WAKER.try_with(Waker::clone).unwrap_or_else(|_| ParkedThread::waker());
     // Most calls are ready at once, and need no clock.
@@ -27,27 +36,31 @@ pub fn block_on<F: Future>(mut future: Pin<&mut F>, timeout: Duration) -> Option
         if remaining.is_zero() {
             return None;
         }
-        thread::park_timeout(remaining);
+        wait(remaining);
     }
 }
 
 /// A time of the monotonic clock.
-pub(crate) struct Deadline(Nanos);
+struct Deadline(Nanos);
 
 impl Deadline {
-    pub(crate) fn after(timeout: Duration) -> Self {
+    fn after(timeout: Duration) -> Self {
         Self(os::clock::now_mono() + to_nanos(timeout))
     }
 
     /// Zero once the deadline has passed.
-    pub(crate) fn remaining(&self) -> Duration {
-        Duration::from_nanos((self.0 - os::clock::now_mono()).0.max(0).cast_unsigned())
+    fn remaining(&self) -> Duration {
+        to_duration(self.0 - os::clock::now_mono())
     }
 }
 
 /// Spans of more than 292 years become [`Nanos::MAX`].
 pub(crate) fn to_nanos(span: Duration) -> Nanos {
     i64::try_from(span.as_nanos()).map_or(Nanos::MAX, Nanos)
+}
+
+pub(crate) fn to_duration(span: Nanos) -> Duration {
+    Duration::from_nanos(span.0.max(0).cast_unsigned())
 }
 
 struct ParkedThread(Thread);

@@ -49,6 +49,10 @@ impl Calls {
         CallId { number: self.last_number, index }
     }
 
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.entries.len() == self.free_indexes.len()
+    }
+
     /// `None` if the call has ended.
     pub(crate) fn get_mut(&mut self, id: CallId) -> Option<&mut CallState> {
         let (number, state) = self.entries.get_mut(id.index)?;

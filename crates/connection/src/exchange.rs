@@ -2,13 +2,13 @@
 //! the callers. It does no I/O, and outlives sessions.
 
 use cluster_client::ClusterClient;
-use cluster_client::numbered::{Answer, Numbered, TooLongAnswer, on_marked, rename};
+use cluster_client::numbered::{Answer, Numbered, TooLongAnswer, on_marked, rename, sends_batches};
 use cluster_client::reports::ReportReceiver;
 use cluster_client::session_loop::Messages;
 use runtime::{Nanos, Work};
 use wire::numbered::{
     AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
-    answers,
+    answers, window,
 };
 
 use super::calls::Payload;
@@ -19,6 +19,11 @@ use super::{ConnectionError, Received};
 
 /// Time until a message without an answer is sent again.
 const RESEND_AFTER: Nanos = Nanos::from_secs(1);
+/// With so many messages in flight, the client asks the service for its window. That may give the
+/// log a format, so it asks only where its batches have made the log useless for Aeron already.
+const CROWDED: usize = window::NARROW_WINDOW / 8 * 7;
+/// Until format 9 is in force, it repeats that question after this time.
+const QUESTION_INTERVAL: Nanos = Nanos::from_millis(250);
 /// Before it sends numbered messages, the client asks the service to open an epoch (`OpenEpoch`).
 /// If this many of these requests get an unrelated reply, the client concludes that the
 /// service does not use numbered messages. One such reply is no proof: the service may greet each
@@ -56,6 +61,8 @@ struct Numbering {
     number_offset: u64,
     /// `None` once the service has shown that it uses numbered messages.
     handshake: Option<Handshake>,
+    /// When it may ask for the service's window; [`Nanos::MAX`] once it knows that.
+    question_due: Nanos,
 }
 
 #[derive(Default)]
@@ -88,6 +95,7 @@ impl Exchange {
             submitted: 0,
             number_offset: 0,
             handshake: Some(Handshake::default()),
+            question_due: Nanos(i64::MIN),
         };
         Self { numbering: Some(numbering), ..Self::without_numbers() }
     }
@@ -166,6 +174,9 @@ impl Exchange {
                     AnswerHeader::decode(message).filter(|it| it.0.client == numbering.client);
                 if answer.is_some_and(|(header, _)| header.status == AnswerStatus::Expected) {
                     self.events.push(WorkerEvent::Refused);
+                } else if let Some(limit) = window::of_answer(message) {
+                    numbering.question_due = Nanos::MAX;
+                    self.events.push(WorkerEvent::Window(limit));
                 }
                 if let Some(TooLongAnswer { number, length, max, .. }) =
                     numbering.numbered.take_too_long_answer()
@@ -222,8 +233,15 @@ impl Numbering {
         &mut self,
         unsent: &mut MessageQueue,
         now: Nanos,
-        offer: impl FnMut(&[u8]) -> bool,
+        mut offer: impl FnMut(&[u8]) -> bool,
     ) -> Work {
+        if self.numbered.waiting() >= CROWDED
+            && now >= self.question_due
+            && sends_batches(&self.numbered)
+            && offer(&window::question(self.client))
+        {
+            self.question_due = now + QUESTION_INTERVAL;
+        }
         self.pace.iter_mut().for_each(|it| it.on_unanswered(self.numbered.waiting(), now));
         while let Some(message) = unsent.front()
             && self.pace.as_mut().is_none_or(Pace::admits)

@@ -4,8 +4,8 @@
 //! ```text
 //! callers <--> mailbox <--> agent: exchange <--> session <--> driver <--> cluster
 //! ```
-//! Callers only use the mailbox. An agent on a worker thread does all I/O, and wakes the callers.
-//! So the futures of this crate work with every async runtime.
+//! Callers only use the mailbox. An agent does all I/O, and wakes the callers. It has a thread, so
+//! the futures of this crate work with every async runtime.
 
 #![forbid(unsafe_code)]
 
@@ -28,7 +28,9 @@ mod pace;
 mod query;
 pub mod remote;
 mod reports;
+mod stepping;
 mod thread;
+mod turn;
 mod window;
 
 use std::fmt;
@@ -46,8 +48,10 @@ pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
 pub use options::{ConnectOptions, DriverChoice, check_options};
 pub use query::{PendingQuery, query_timeout_error};
+pub use stepping::{Stepper, block_on_call};
 
 use mailbox::{Call, Mailbox};
+use stepping::Stepping;
 use thread::WorkerThread;
 
 /// A connection to a cluster. It follows the leader, replaces lost sessions, and by default makes
@@ -111,9 +115,11 @@ impl ClusterConnection {
     ) -> Result<Self, ConnectionError> {
         options.check()?;
         let members = members::parse(members, options.base_port)?;
-        let ports = os::ports(None).map_err(thread::cannot_start)?;
+        let network = Arc::new(os::udp::OsNetwork::new().map_err(thread::cannot_start)?);
+        let ports = os::ports_with(Arc::clone(&network), None);
         let connection = Self::new(&options, &ports);
-        let worker = WorkerThread::spawn(members, options, &connection.mailbox, ports)?;
+        let stepping = Stepping::new(&connection.mailbox, network);
+        let worker = WorkerThread::spawn(members, options, stepping, ports)?;
         Call::new(&connection.mailbox).wait_until_open().await?;
         Ok(Self { worker: Some(Arc::new(worker)), ..connection })
     }
@@ -135,12 +141,15 @@ impl ClusterConnection {
     /// As [`ClusterConnection::start_request`] and [`PendingAnswer::wait`]. After a timeout,
     /// [`ConnectionError::take_pending`] lets the caller wait on.
     pub fn request(&self, message: &[u8]) -> Result<Vec<u8>, ConnectionError> {
-        let deadline = blocking::Deadline::after(self.timeout);
-        let mut pending = self.start_request(message)?;
-        let answer = block_on(Pin::new(&mut pending), deadline.remaining());
+        let mut pending = None;
+        let call = async { pending.insert(self.start_request_async(message).await?).await };
+        let answer = block_on_call(self, pin!(call), self.timeout);
         answer.unwrap_or_else(|| {
             let (waited, status) = (self.timeout, self.status());
-            Err(ConnectionError::AnswerTimeout { waited, status, pending: pending.into() })
+            Err(match pending {
+                Some(it) => ConnectionError::AnswerTimeout { waited, status, pending: it.into() },
+                None => ConnectionError::SendTimeout { waited, status },
+            })
         })
     }
 

@@ -6,23 +6,32 @@
 //! free slots in the order in which they asked. A message is accepted within one poll of its
 //! future, so dropping a future never leaves half an operation behind.
 
+mod call;
+
 use std::collections::{BTreeSet, VecDeque};
-use std::future::poll_fn;
 use std::mem;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, Waker, ready};
+use std::sync::{Mutex, PoisonError};
+use std::task::Waker;
 
 use cluster_client::LogIdentity;
 use cluster_client::reports::ReportCursor;
-use runtime::Nanos;
+use runtime::{Nanos, Work};
 
 use super::calls::{CallId, Calls, Payload, into_vec};
 use super::inbox::Inbox;
 use super::message_queue::MessageQueue;
 use super::query::QueryTable;
 use super::reports::ReportProgress;
+use super::turn::Turn;
 use super::window::Window;
 use super::{ConnectOptions, ConnectionError, ConnectionStatus, Received};
+pub(crate) use call::Call;
+
+/// So many events are worth a hand-over: the worker wakes one caller, who delivers them. The calls
+/// and their tasks then stay in the cache of the callers' core.
+const HAND_OVER_MIN: usize = 32;
+/// The worker delivers them itself if no caller has looked for this long.
+const HAND_OVER_TIME: Nanos = Nanos::from_micros(500);
 
 /// An event that the worker thread passes to the callers.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,12 +51,14 @@ pub(crate) enum WorkerEvent {
     Offered,
     /// The service has asked for messages to be sent again.
     Refused,
+    /// The service stores so many answers.
+    Window(usize),
 }
 
 pub(crate) struct Mailbox {
     state: Mutex<State>,
     pub(crate) queries: QueryTable,
-    wake_worker: Box<dyn Fn() + Send + Sync>,
+    pub(crate) turn: Turn,
 }
 
 struct State {
@@ -61,6 +72,10 @@ struct State {
     outgoing: MessageQueue,
     /// Whether the next accepted message has to wake the worker.
     is_worker_asleep: bool,
+    /// The same for any call, because a caller has left the turn to nobody.
+    is_turn_vacant: bool,
+    /// Events that wait for a caller, and since when.
+    handed_over: (Vec<WorkerEvent>, Nanos),
     /// The number of accepted messages, which is also the number that `accept` returned last.
     last_number: u64,
     unfinished_messages: usize,
@@ -88,6 +103,8 @@ impl Mailbox {
             ended: None,
             outgoing: MessageQueue::default(),
             is_worker_asleep: false,
+            is_turn_vacant: false,
+            handed_over: Default::default(),
             last_number: 0,
             unfinished_messages: 0,
             window: Window::new(options.window),
@@ -101,7 +118,11 @@ impl Mailbox {
             waiting_for_flush: BTreeSet::new(),
             wakers_to_call: Vec::new(),
         };
-        Self { state: Mutex::new(state), queries: QueryTable::default(), wake_worker }
+        Self {
+            state: Mutex::new(state),
+            queries: QueryTable::default(),
+            turn: Turn::new(wake_worker),
+        }
     }
 
     pub(crate) fn status(&self) -> ConnectionStatus {
@@ -117,17 +138,16 @@ impl Mailbox {
     }
 
     /// For the worker: delivers `events`, and appends the newly accepted messages to `unsent`.
-    /// Returns how many it appended.
+    /// These count as the work done.
     pub(crate) fn synchronize(
         &self,
         events: &mut Vec<WorkerEvent>,
         unsent: &mut MessageQueue,
         now: Nanos,
-    ) -> usize {
+    ) -> Work {
         self.with_state(|state| {
-            state.is_worker_asleep = false;
-            state.wakers_to_call.reserve(events.len());
-            events.drain(..).for_each(|event| state.on_event(event, now));
+            (state.is_worker_asleep, state.is_turn_vacant) = (false, false);
+            let due = state.hand_over(events, now);
             if state.report_progress.on_time(now) {
                 state.wake(|state| &mut state.waiting_for_inbox);
             }
@@ -136,8 +156,31 @@ impl Mailbox {
                 unsent.append(&mut state.outgoing);
                 state.window.on_sent(state.unfinished_messages, now);
             }
-            count
+            Work::done(count).due(due)
         })
+    }
+
+    /// For a blocking caller: takes the turn if the connection has nothing else to do.
+    pub(crate) fn take_turn(&self, until: impl FnOnce() -> Nanos) -> bool {
+        self.queries.is_empty()
+            && self.with_state(|state| {
+                let has_turn = state.is_idle() && self.turn.take(until());
+                state.is_worker_asleep &= !has_turn;
+                has_turn
+            })
+    }
+
+    /// For that caller. In this order, so that a new call either is seen here or finds the vacancy.
+    pub(crate) fn leave_turn(&self) {
+        self.turn.leave();
+        let is_idle = self.with_state(|state| {
+            state.is_turn_vacant = state.is_idle();
+            state.is_worker_asleep |= state.is_turn_vacant;
+            state.is_turn_vacant
+        });
+        if !is_idle || !self.queries.is_empty() {
+            self.turn.wake();
+        }
     }
 
     /// For the worker, before it sleeps: false if a message has been accepted meanwhile. While the
@@ -191,6 +234,7 @@ impl Mailbox {
     pub(crate) fn end(&self, error: ConnectionError) {
         self.queries.end(error.clone());
         self.with_state(|state| {
+            state.deliver_handed_over();
             state.ended.get_or_insert(error);
             state.status = ConnectionStatus::Closed;
             state.wake_all();
@@ -202,7 +246,7 @@ impl Mailbox {
     }
 
     pub(crate) fn wake_worker(&self) {
-        (self.wake_worker)();
+        self.turn.wake();
     }
 
     fn with_state<T>(&self, action: impl FnOnce(&mut State) -> T) -> T {
@@ -216,6 +260,45 @@ impl Mailbox {
 }
 
 impl State {
+    const fn is_idle(&self) -> bool {
+        self.used_slots == 0 && self.calls.is_empty() && self.ended.is_none()
+    }
+
+    /// Returns when the worker has to look again.
+    fn hand_over(&mut self, events: &mut Vec<WorkerEvent>, now: Nanos) -> Nanos {
+        let (waiting, since) = &mut self.handed_over;
+        if !waiting.is_empty() && now < *since + HAND_OVER_TIME {
+            waiting.append(events);
+        } else if waiting.is_empty()
+            && events.len() >= HAND_OVER_MIN
+            && let Some((_, oldest)) = self.requests.front()
+            && let Some(waker) = self.calls.get_mut(*oldest).and_then(|it| it.waker.take())
+        {
+            mem::swap(waiting, events);
+            *since = now;
+            self.wakers_to_call.push(waker);
+        } else {
+            self.deliver_handed_over();
+            self.deliver(events, now);
+            return Nanos::MAX;
+        }
+        *since + HAND_OVER_TIME
+    }
+
+    #[inline]
+    fn deliver_handed_over(&mut self) {
+        if !self.handed_over.0.is_empty() {
+            let mut events = mem::take(&mut self.handed_over.0);
+            self.deliver(&mut events, self.handed_over.1);
+            self.handed_over.0 = events;
+        }
+    }
+
+    fn deliver(&mut self, events: &mut Vec<WorkerEvent>, now: Nanos) {
+        self.wakers_to_call.reserve(events.len());
+        events.drain(..).for_each(|event| self.on_event(event, now));
+    }
+
     fn on_event(&mut self, event: WorkerEvent, now: Nanos) {
         match event {
             WorkerEvent::Status(status) if self.ended.is_none() => self.status = status,
@@ -229,6 +312,7 @@ impl State {
             WorkerEvent::Received(received) => self.on_received(received, now),
             WorkerEvent::Offered => self.finish_message(now),
             WorkerEvent::Refused => self.window.on_refused(now),
+            WorkerEvent::Window(limit) => self.window.set_limit(limit),
         }
     }
 
@@ -377,148 +461,11 @@ struct Accepted {
     must_wake: bool,
 }
 
-/// One call of a method of the connection. Dropping it removes the call from the mailbox.
-pub(crate) struct Call {
-    mailbox: Arc<Mailbox>,
-    id: CallId,
-    /// Whether it has left the mailbox already.
-    has_ended: bool,
-}
-
-impl Call {
-    pub(crate) fn new(mailbox: &Arc<Mailbox>) -> Self {
-        let id = mailbox.with_state(|state| state.calls.add());
-        Self { mailbox: Arc::clone(mailbox), id, has_ended: false }
-    }
-
-    pub(crate) fn mailbox(&self) -> &Mailbox {
-        &self.mailbox
-    }
-
-    pub(crate) async fn wait_until_open(&self) -> Result<(), ConnectionError> {
-        self.retry_until(|state| {
-            state.error_if_ended().or_else(|| state.longest_message.map(|_| Ok(())))
-        })
-        .await
-    }
-
-    /// Submits a message whose answer goes to the inbox.
-    pub(crate) async fn send(&self, message: &[u8]) -> Result<u64, ConnectionError> {
-        self.retry_until(|state| {
-            if state.inbox.has_room_for_answers() {
-                return Some(Ok(()));
-            }
-            state.waiting_for_inbox.insert(self.id);
-            state.error_if_ended()
-        })
-        .await?;
-        self.submit(message, false).await
-    }
-
-    /// Submits a message whose answer goes to [`Call::poll_answer`]. Unless the window is full,
-    /// that takes the lock once.
-    pub(crate) async fn request(
-        mailbox: &Arc<Mailbox>,
-        message: &[u8],
-    ) -> Result<Self, ConnectionError> {
-        let (id, accepted) = mailbox.with_state(|state| {
-            let id = state.calls.add();
-            (id, state.submit(id, message, true))
-        });
-        let call = Self { mailbox: Arc::clone(mailbox), id, has_ended: false };
-        match accepted {
-            Some(accepted) => call.on_accepted(accepted?),
-            None => call.submit(message, true).await?,
-        };
-        Ok(call)
-    }
-
-    async fn submit(&self, message: &[u8], is_request: bool) -> Result<u64, ConnectionError> {
-        let accepted = self.retry_until(|state| state.submit(self.id, message, is_request)).await;
-        accepted.map(|it| self.on_accepted(it))
-    }
-
-    fn on_accepted(&self, Accepted { number, must_wake }: Accepted) -> u64 {
-        if must_wake {
-            self.mailbox.wake_worker();
-        }
-        number
-    }
-
-    /// Ends the call with its answer, so that a second wait fails at once.
-    pub(crate) fn poll_answer(
-        &mut self,
-        context: &Context<'_>,
-    ) -> Poll<Result<Vec<u8>, ConnectionError>> {
-        if self.has_ended {
-            return Poll::Ready(Err(ConnectionError::Closed));
-        }
-        let ended =
-            ready!(self.poll(context, |state| match state.calls.get_mut(self.id)?.answer {
-                Some(_) => state.calls.remove(self.id).map(Ok),
-                None => state.error_if_ended(),
-            }))?;
-        self.has_ended = true;
-        Poll::Ready(ended.answer.unwrap_or(Err(ConnectionError::Closed)).map(into_vec))
-    }
-
-    pub(crate) async fn receive(&self) -> Result<Received, ConnectionError> {
-        poll_fn(|context| self.poll(context, |it| it.receive(self.id, context.waker()))).await
-    }
-
-    pub(crate) async fn flush(&self) -> Result<(), ConnectionError> {
-        self.retry_until(|state| {
-            if state.unfinished_messages == 0 {
-                return Some(Ok(()));
-            }
-            state.waiting_for_flush.insert(self.id);
-            state.error_if_ended()
-        })
-        .await
-    }
-
-    /// Calls `attempt` now, and again each time this call is woken, until it returns a value.
-    async fn retry_until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
-        poll_fn(|context| self.poll(context, &mut attempt)).await
-    }
-
-    fn poll<T>(
-        &self,
-        context: &Context<'_>,
-        attempt: impl FnOnce(&mut State) -> Option<T>,
-    ) -> Poll<T> {
-        self.mailbox.with_state(|state| {
-            let result = attempt(state);
-            if let (None, Some(call)) = (&result, state.calls.get_mut(self.id)) {
-                call.waker = Some(context.waker().clone());
-            }
-            result.map_or(Poll::Pending, Poll::Ready)
-        })
-    }
-}
-
-impl Drop for Call {
-    fn drop(&mut self) {
-        if self.has_ended {
-            return;
-        }
-        // The call's waker is dropped here, after the lock is released.
-        let _call = self.mailbox.with_state(|state| {
-            state.waiting_for_slot.remove(&self.id);
-            state.waiting_for_inbox.remove(&self.id);
-            state.waiting_for_flush.remove(&self.id);
-            let call = state.calls.remove(self.id);
-            if call.as_ref().is_some_and(|call| call.has_slot) {
-                state.release_slot();
-            }
-            call
-        });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::pin::{Pin, pin};
+    use std::sync::Arc;
+    use std::task::{Context, Poll};
     use std::time::Duration;
 
     use super::super::block_on;
@@ -534,7 +481,7 @@ mod tests {
     /// Delivers an event; returns the messages that were accepted since the previous event.
     fn deliver(mailbox: &Mailbox, event: WorkerEvent) -> Vec<Vec<u8>> {
         let (mut unsent, mut messages) = (MessageQueue::default(), Vec::new());
-        mailbox.synchronize(&mut vec![event], &mut unsent, Nanos(0));
+        let _ = mailbox.synchronize(&mut vec![event], &mut unsent, Nanos(0));
         while let Some(message) = unsent.front() {
             messages.push(message.to_vec());
             unsent.pop_front();
@@ -592,6 +539,26 @@ mod tests {
             [Ok(vec![0; 3]), Err(ConnectionError::Closed)].map(Poll::Ready)
         );
         mailbox.with_state(|state| assert_eq!(state.used_slots, 0));
+    }
+
+    #[test]
+    fn many_answers_wait_for_any_caller_but_only_for_a_moment() {
+        for is_polled in [true, false] {
+            let mailbox = open_mailbox(64);
+            let start = |_| poll_once(pin!(Call::request(&mailbox, b"1"))).unwrap().unwrap();
+            let (mut calls, context) =
+                (Vec::from_iter((0..40).map(start)), Context::from_waker(Waker::noop()));
+            assert!(calls[0].poll_answer(&context).is_pending());
+            let (mut events, mut unsent) =
+                ((1..=40).map(|it| answer(it, 0)).collect(), MessageQueue::default());
+            let due = mailbox.synchronize(&mut events, &mut unsent, Nanos(0)).next_deadline;
+            assert_eq!((due, mailbox.with_state(|it| it.used_slots)), (HAND_OVER_TIME, 40));
+            match is_polled {
+                true => assert!(calls[39].poll_answer(&context).is_ready()),
+                false => _ = mailbox.synchronize(&mut events, &mut unsent, due),
+            }
+            assert_eq!(mailbox.with_state(|it| it.used_slots), 0);
+        }
     }
 
     #[test]

@@ -132,9 +132,9 @@ impl ConnectOptions {
         Self { timeout, ..self }
     }
 
-    /// How many messages may wait for answers: from 1 to 4096. It must not exceed
-    /// `DeduplicationLimits::window` of the service. By default the window follows the rate and the
-    /// latency, between 64 and 4096.
+    /// How many messages may wait for answers: from 1 to 16,384. It must not exceed a
+    /// `DeduplicationLimits::window` that the service has chosen. By default the window follows the
+    /// rate and the latency, from 64 on.
     pub fn window(self, window: usize) -> Self {
         Self { window: Some(window), ..self }
     }
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn an_error_names_option_value_and_rule() {
-        assert_eq!(error_of("window", "0"), "window=0: expected 1 to 4096");
+        assert_eq!(error_of("window", "0"), "window=0: expected 1 to 16384");
         assert!(error_of("timeout", "5").starts_with("timeout=5: expected a time with a unit"));
         assert!(error_of("term_length", "70000").contains("power of two"));
         assert!(error_of("colour", "red").starts_with("colour=...: unknown option"));

@@ -13,7 +13,7 @@ pub(crate) use table::QueryTable;
 pub(crate) use worker::QueryWorker;
 
 use super::mailbox::Mailbox;
-use super::{ClusterConnection, ConnectionError, block_on};
+use super::{ClusterConnection, ConnectionError, block_on, block_on_call};
 
 impl ClusterConnection {
     /// Reads the state of the service with its method `ClusteredService::query`, without a message
@@ -26,7 +26,7 @@ impl ClusterConnection {
     /// answer is longer than other answers may be, no member answered in time, or the connection
     /// has ended. It is always safe to repeat a query.
     pub fn query(&self, query: &[u8]) -> Result<Vec<u8>, ConnectionError> {
-        let answer = block_on(pin!(self.query_async(query)), self.timeout);
+        let answer = block_on_call(self, pin!(self.query_async(query)), self.timeout);
         answer.unwrap_or_else(|| Err(query_timeout_error(self, self.timeout)))
     }
 

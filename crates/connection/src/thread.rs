@@ -8,19 +8,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use runtime::encryption::is_loopback;
-use runtime::idle::IdleAction;
-use runtime::{Agent as _, Now, Ports, Work};
+use runtime::{Now, Ports, Work};
 
 use super::agent::{ConnectionAgent, Failure, Host};
-use super::idling::Idling;
-use super::mailbox::Mailbox;
 use super::media_driver::MediaDriver;
 use super::members::{LocalEndpoint, Member};
+use super::stepping::{Stepping, is_in_pass};
 use super::{ConnectOptions, ConnectionError};
 
 /// Owns the thread. Dropping it closes the connection.
 pub(crate) struct WorkerThread {
-    mailbox: Arc<Mailbox>,
+    pub(crate) stepping: Arc<Stepping>,
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Set once the thread has resolved the members' names, and before it creates any file.
     has_resolved: Arc<AtomicBool>,
@@ -32,13 +30,14 @@ impl WorkerThread {
     pub(crate) fn spawn(
         members: Vec<Member>,
         mut options: ConnectOptions,
-        mailbox: &Arc<Mailbox>,
+        stepping: Arc<Stepping>,
         mut ports: Ports,
     ) -> Result<Self, ConnectionError> {
         let has_resolved = Arc::new(AtomicBool::new(false));
-        let shared = (Arc::clone(mailbox), Arc::clone(&has_resolved));
+        let shared = (Arc::clone(&stepping), Arc::clone(&has_resolved));
         let body = move || {
-            let (mailbox, has_resolved) = shared;
+            let (stepping, has_resolved) = shared;
+            let mailbox = &stepping.mailbox;
             let result = catch_unwind(AssertUnwindSafe(|| {
                 // Chooses the seed on this new thread, for which `RandomState` gets new keys from
                 // the system. The caller's thread has the same keys in all forks of a process, so
@@ -49,11 +48,10 @@ impl WorkerThread {
                 // Relaxed: the mailbox's lock orders this store. If `stop` does not see it, then
                 // `run` sees that the mailbox has ended, and creates nothing.
                 has_resolved.store(true, Ordering::Relaxed);
-                let agent = ConnectionAgent::new(&members, options, &mailbox, host, &ports, began);
-                run(agent, &mailbox, &ports);
+                let agent = ConnectionAgent::new(&members, options, mailbox, host, &ports, began);
+                stepping.run(agent);
                 Ok(())
             }));
-            let panicked = || ConnectionError::Failed("the client's thread panicked".to_string());
             if let Err(error) = result.unwrap_or_else(|_| Err(panicked())) {
                 mailbox.end(error);
             }
@@ -62,12 +60,12 @@ impl WorkerThread {
         let builder = thread::Builder::new().name("coracle-client".to_string());
         let thread = os::signal::with_signals_blocked(|| builder.spawn(body));
         let thread = Mutex::new(Some(thread.map_err(cannot_start)?));
-        let process_id = std::process::id();
-        Ok(Self { mailbox: Arc::clone(mailbox), thread, has_resolved, process_id })
+        let process_id = os::process::id();
+        Ok(Self { stepping, thread, has_resolved, process_id })
     }
 
     pub(crate) fn is_in_this_process(&self) -> bool {
-        std::process::id() == self.process_id
+        os::process::id() == self.process_id
     }
 
     /// Ends the connection, and waits until the thread has removed its files.
@@ -75,15 +73,16 @@ impl WorkerThread {
         if !self.is_in_this_process() {
             return;
         }
-        self.mailbox.end(ConnectionError::Closed);
-        self.mailbox.wake_worker();
+        self.stepping.mailbox.end(ConnectionError::Closed);
+        self.stepping.mailbox.turn.give_back();
         let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
         // Does not join the thread while it resolves names, because a lookup cannot be interrupted
-        // and may take seconds. The thread must not join itself either: it runs this code if a
-        // waker drops the last clone of the connection.
+        // and may take seconds. Nor if a waker has dropped the last clone of the connection: that
+        // runs on the thread, or in a pass for which the thread would wait.
         if let Some(thread) = thread.take()
             && self.has_resolved.load(Ordering::Relaxed)
             && thread.thread().id() != thread::current().id()
+            && !is_in_pass()
         {
             let _ = thread.join();
         }
@@ -100,23 +99,11 @@ pub(crate) fn cannot_start(error: std::io::Error) -> ConnectionError {
     ConnectionError::Failed(format!("client cannot start: {error}"))
 }
 
-/// Runs until the connection has ended.
-fn run(mut agent: ConnectionAgent<OsHost>, mailbox: &Mailbox, ports: &Ports) {
-    let mut idling = Idling::new();
-    loop {
-        let now = os::clock::now();
-        let Ok(work) = agent.do_work(now) else { return };
-        if agent.is_busy {
-            idling.on_busy(now.mono);
-        }
-        let action = idling.after(work, agent.host.has_embedded_driver(), now.mono);
-        if !matches!(action, IdleAction::Wait(_)) || mailbox.may_sleep() || agent.is_closing() {
-            os::thread::perform(action, ports.network.as_ref());
-        }
-    }
+pub(crate) fn panicked() -> ConnectionError {
+    ConnectionError::Failed("the client's thread panicked".to_string())
 }
 
-struct OsHost {
+pub(crate) struct OsHost {
     driver: MediaDriver,
     local_endpoint: LocalEndpoint,
 }

@@ -5,13 +5,14 @@
 //! It doubles while callers fill it and answers are quick, and shrinks while they are slow.
 
 use runtime::Nanos;
+use wire::numbered::window::{NARROW_WINDOW, WIDE_WINDOW};
 
-/// Largest window. It equals the default of `DeduplicationLimits::window`, which limits the number
-/// of answers that a service stores for one client.
-pub(crate) const WINDOW_MAX: usize = 4_096;
+/// Largest window, once the service has said that it stores so many answers for one client.
+pub(crate) const WINDOW_MAX: usize = WIDE_WINDOW;
 /// Smallest automatic window.
 const AUTOMATIC_MIN: usize = 64;
-/// Beyond [`AUTOMATIC_MIN`], the messages or the answers of a window have at most this many bytes.
+/// Beyond [`AUTOMATIC_MIN`], the messages or the answers of a window have at most this many bytes,
+/// and a wide window has as many more as it has more messages.
 const BYTES_MAX: usize = 512 << 10;
 /// The messages may have more if the cluster is far: this much for each millisecond that its
 /// quickest answer took. The answers may not, because each member stores them.
@@ -24,6 +25,8 @@ const REFUSAL_MEMORY: Nanos = Nanos::from_secs(10);
 
 pub(crate) struct Window {
     size: usize,
+    /// How many answers the service stores, as far as that is known.
+    limit: usize,
     /// `None` if the user has chosen the size.
     automatic: Option<Automatic>,
 }
@@ -46,16 +49,20 @@ impl Window {
         let automatic = size.is_none().then_some(Automatic {
             timed: None,
             unfinished_max: 0,
-            size_max: WINDOW_MAX,
+            size_max: NARROW_WINDOW,
             message_bytes_max: BYTES_MAX,
             quickest: Nanos::from_secs(1),
             grows_from: Nanos(i64::MIN),
         });
-        Self { size: size.unwrap_or(AUTOMATIC_MIN), automatic }
+        Self { size: size.unwrap_or(AUTOMATIC_MIN), limit: NARROW_WINDOW, automatic }
     }
 
-    pub(crate) const fn size(&self) -> usize {
-        self.size
+    pub(crate) fn size(&self) -> usize {
+        self.size.min(self.limit)
+    }
+
+    pub(crate) fn set_limit(&mut self, limit: usize) {
+        self.limit = limit.clamp(1, WINDOW_MAX);
     }
 
     pub(crate) fn on_message(&mut self, length: usize) {
@@ -68,6 +75,7 @@ impl Window {
 
     #[inline]
     fn fit(&mut self, length: usize, bytes_max: usize) {
+        let bytes_max = bytes_max.max(BYTES_MAX * (self.limit / NARROW_WINDOW));
         let is_over = |it: &&mut Automatic| length.saturating_mul(it.size_max) > bytes_max;
         if let Some(automatic) = self.automatic.as_mut().filter(is_over) {
             automatic.size_max = (bytes_max / length).max(AUTOMATIC_MIN);
@@ -98,7 +106,7 @@ impl Window {
         } else if was_filled && now >= automatic.grows_from {
             self.size *= 2;
         }
-        let size_max = std::mem::replace(&mut automatic.size_max, WINDOW_MAX);
+        let size_max = std::mem::replace(&mut automatic.size_max, self.limit.max(AUTOMATIC_MIN));
         self.size = self.size.clamp(AUTOMATIC_MIN, size_max);
         let millis = usize::try_from(automatic.quickest.as_millis()).unwrap_or(0);
         automatic.message_bytes_max = (millis * BYTES_PER_MILLI).clamp(BYTES_MAX, FAR_BYTES_MAX);
@@ -131,7 +139,7 @@ mod tests {
 
     fn largest() -> Window {
         let mut window = Window::new(None);
-        assert_eq!([0; 7].map(|_| round(&mut window, 10_000, 500))[6], WINDOW_MAX);
+        assert_eq!([0; 7].map(|_| round(&mut window, 10_000, 500))[6], NARROW_WINDOW);
         window
     }
 
@@ -139,6 +147,15 @@ mod tests {
     fn the_window_grows_only_as_far_as_callers_fill_it() {
         let mut window = Window::new(None);
         assert_eq!([0; 4].map(|_| round(&mut window, 200, 500)), [128, 256, 512, 512]);
+    }
+
+    #[test]
+    fn only_the_word_of_the_service_makes_a_window_wide() {
+        for mut window in [largest(), Window::new(Some(WINDOW_MAX))] {
+            assert_eq!(round(&mut window, 20_000, 500), NARROW_WINDOW);
+            window.set_limit(WIDE_WINDOW);
+            assert_eq!([0; 3].map(|_| round(&mut window, 20_000, 500))[2], WIDE_WINDOW);
+        }
     }
 
     #[test]
@@ -180,7 +197,7 @@ mod tests {
     fn the_refusals_of_one_window_halve_it_once_and_end_its_growth() {
         let mut window = largest();
         (0..100).for_each(|_| window.on_refused(Nanos(0)));
-        assert_eq!(round(&mut window, 10_000, 500), WINDOW_MAX / 2);
+        assert_eq!(round(&mut window, 10_000, 500), NARROW_WINDOW / 2);
     }
 
     #[test]

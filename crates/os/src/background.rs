@@ -105,7 +105,7 @@ impl OsBackground {
         let (files, outcomes) = (Arc::clone(&self.files), self.outcome_sender.clone());
         let network = self.network.clone();
         let unpin = affinity::unpinner();
-        thread::Builder::new().name("background".to_owned()).spawn(move || {
+        let body = move || {
             unpin();
             let (mut trimmer, mut next_sync) = (heap::Trimmer::default(), NextSync::default());
             while let Some(queued) = next_sync.poll(&jobs).or_else(|| trimmer.next_job(&jobs)) {
@@ -129,7 +129,10 @@ impl OsBackground {
                     next_sync.on_synced(now_mono());
                 }
             }
-        })?;
+        };
+        // A caller that steps a connection may start this thread, and must keep its signals.
+        let builder = thread::Builder::new().name("background".to_owned());
+        crate::signal::with_signals_blocked(|| builder.spawn(body))?;
         Ok(job_sender)
     }
 

@@ -58,16 +58,21 @@ use runtime::Ports;
 /// # Errors
 /// The system provides no way to wait on sockets.
 pub fn ports(seed: Option<u64>) -> io::Result<Ports> {
+    Ok(ports_with(Arc::new(udp::OsNetwork::new()?), seed))
+}
+
+/// Like [`ports`], with this network.
+#[must_use]
+pub fn ports_with(network: Arc<udp::OsNetwork>, seed: Option<u64>) -> Ports {
     let files = Arc::new(files::OsFiles);
-    let network = Arc::new(udp::OsNetwork::new()?);
-    Ok(Ports {
+    Ports {
         network: network.clone(),
         files: files.clone(),
         // A finished job wakes the threads that wait for datagrams.
         workers: Arc::new(background::OsWorkers::new(files).waking(network)),
         seed: seed.unwrap_or_else(random_seed),
         process_id: i64::from(std::process::id()),
-    })
+    }
 }
 
 /// A random number from the keys of the standard library's hash maps. It needs no file such as

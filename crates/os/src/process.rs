@@ -3,6 +3,29 @@
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
+use std::sync::Once;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// The id of this process, without a system call: clients check for a fork before each message.
+#[must_use]
+pub fn id() -> u32 {
+    /// Relaxed: after `WATCH` has completed, only the single thread of a new child writes it.
+    static ID: AtomicU32 = AtomicU32::new(0);
+    static WATCH: Once = Once::new();
+    extern "C" fn update() {
+        ID.store(std::process::id(), Ordering::Relaxed);
+    }
+    WATCH.call_once(|| {
+        // SAFETY: the handler only calls `getpid`, which a child of a fork may do.
+        if unsafe { libc::pthread_atfork(None, None, Some(update)) } == 0 {
+            update();
+        }
+    });
+    match ID.load(Ordering::Relaxed) {
+        0 => std::process::id(),
+        id => id,
+    }
+}
 
 /// Makes the kernel kill this process when its parent dies, so that no child is left running. More
 /// precisely, the kernel kills this process when the thread that started it ends, even if other

@@ -13,7 +13,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
 use std::ptr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use runtime::Nanos;
@@ -36,8 +36,12 @@ pub(crate) struct Readiness {
     epoll: OwnedFd,
     /// Readable from [`Readiness::wake`] until [`Readiness::reset_waker`].
     waker: OwnedFd,
-    /// Whether a wait has reset the waker, and [`Readiness::has_news`] has not reported this yet.
+    /// Whether a wait has taken a wake, and [`Readiness::has_news`] has not reported this yet.
     is_woken: AtomicBool,
+    /// Whether there is a wake that nobody has taken. While no thread sleeps, it is all that a
+    /// wake costs. SeqCst, as is `sleepers`: each side writes its own and then reads the other.
+    has_wake: AtomicBool,
+    sleepers: AtomicUsize,
     /// The slots that no socket has.
     free_slots: Mutex<Vec<u32>>,
     /// For each slot, the number of the last `epoll` call that found its socket readable. Unread
@@ -65,6 +69,8 @@ impl Readiness {
             epoll,
             waker,
             is_woken: AtomicBool::new(false),
+            has_wake: AtomicBool::new(false),
+            sleepers: AtomicUsize::new(0),
             free_slots: Mutex::new((0..SLOTS).rev().collect()),
             ready_at: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
             all_ready_at: AtomicU64::new(0),
@@ -126,33 +132,63 @@ impl Readiness {
     pub(crate) fn has_news(&self) -> bool {
         let (is_ready, is_woken) = self.call_epoll();
         if is_woken {
-            let _ = self.reset_waker();
+            self.reset_waker();
         }
-        is_ready
-            || self.is_woken.load(Ordering::Relaxed) && self.is_woken.swap(false, Ordering::Relaxed)
+        self.take_wake();
+        let was_woken =
+            self.is_woken.load(Ordering::Relaxed) && self.is_woken.swap(false, Ordering::Relaxed);
+        is_ready || was_woken
+    }
+
+    fn take_wake(&self) -> bool {
+        let has_wake =
+            self.has_wake.load(Ordering::SeqCst) && self.has_wake.swap(false, Ordering::SeqCst);
+        if has_wake {
+            self.is_woken.store(true, Ordering::Relaxed);
+        }
+        has_wake
+    }
+
+    /// A descriptor that another event loop can watch. That loop counts as asleep for good.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn share(&self) -> io::Result<OwnedFd> {
+        self.sleepers.fetch_add(1, Ordering::SeqCst);
+        self.epoll.try_clone()
     }
 
     /// Ends the current wait. If no thread is waiting, the next wait ends at once.
     pub(crate) fn wake(&self) {
+        self.has_wake.store(true, Ordering::SeqCst);
+        if self.sleepers.load(Ordering::SeqCst) == 0 {
+            return;
+        }
         let one = 1_u64;
         // SAFETY: the descriptor is open, and eight bytes are read. A failure means that the
         // counter is full, so that the waker is readable anyway.
         unsafe { libc::write(self.waker.as_raw_fd(), (&raw const one).cast(), size_of::<u64>()) };
     }
 
-    /// Makes the waker unreadable again; returns whether it was readable.
-    fn reset_waker(&self) -> bool {
+    /// Makes the waker unreadable again.
+    fn reset_waker(&self) {
         let mut count = 0_u64;
         let (waker, first) = (self.waker.as_raw_fd(), (&raw mut count).cast());
         // SAFETY: the descriptor is open, and eight bytes are valid for a write.
-        unsafe { libc::read(waker, first, size_of::<u64>()) > 0 }
+        unsafe { libc::read(waker, first, size_of::<u64>()) };
     }
 
     /// Sleeps until a socket is readable or [`Readiness::wake`] is called, for at most `span`.
-    ///
+    pub(crate) fn wait(&self, span: Nanos) {
+        self.sleepers.fetch_add(1, Ordering::SeqCst);
+        if !self.take_wake() {
+            self.sleep(span);
+            self.take_wake();
+        }
+        self.sleepers.fetch_sub(1, Ordering::SeqCst);
+    }
+
     /// An epoll descriptor is itself readable when one of its sockets is. Passing it to `ppoll`
     /// allows a timeout in nanoseconds on every kernel, while `epoll_wait` has only milliseconds.
-    pub(crate) fn wait(&self, span: Nanos) {
+    fn sleep(&self, span: Nanos) {
         let span = span.0.max(0);
         let time = libc::timespec { tv_sec: span / 1_000_000_000, tv_nsec: span % 1_000_000_000 };
         let mut poll =
@@ -162,8 +198,8 @@ impl Readiness {
         let ready_count = unsafe { libc::ppoll(&raw mut poll, 1, &raw const time, ptr::null()) };
         // If the waker stayed readable, it would end every wait of a thread that never calls
         // `has_news`.
-        if ready_count > 0 && self.reset_waker() {
-            self.is_woken.store(true, Ordering::Relaxed);
+        if ready_count > 0 {
+            self.reset_waker();
         }
     }
 }

@@ -55,6 +55,17 @@ impl OsNetwork {
     pub fn with_calls(calls: Calls) -> io::Result<Self> {
         Ok(Self { calls, readiness: Arc::new(Readiness::new()?), pool: Arc::default() })
     }
+
+    /// What becomes readable whenever [`Network::wait`] would end. Call it in a task.
+    ///
+    /// # Errors
+    /// The process has no descriptor left, or the system is not Linux.
+    #[cfg(feature = "tokio")]
+    pub fn watch_in_task(&self) -> io::Result<tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>> {
+        let (descriptor, interest) = (self.readiness.share()?, tokio::io::Interest::READABLE);
+        // SAFETY: the descriptor is owned, so it stays open and the same.
+        Ok(unsafe { tokio::io::unix::AsyncFd::register_with_interest(descriptor, interest) }?)
+    }
 }
 
 impl Network for OsNetwork {
@@ -374,4 +385,9 @@ impl Readiness {
     }
 
     fn wake(&self) {}
+
+    #[cfg(feature = "tokio")]
+    fn share(&self) -> io::Result<std::os::fd::OwnedFd> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }

@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use connection::{ClusterConnection, ConnectionError};
-use connection::{LateAnswer, PendingQuery, block_on};
+use connection::{LateAnswer, PendingQuery, block_on, block_on_call};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyDict;
@@ -64,7 +64,7 @@ impl Connection {
         let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
         let mut pending = None;
         let answer = async { pending.insert(cluster.start_request_async(&message).await?).await };
-        let answer = wait(py, answer, waited)?;
+        let answer = call(py, cluster, answer, waited)?;
         answer.ok_or_else(|| match pending {
             Some(it) => SharedAnswer::new(it).add_to(py, self.answer_timeout(waited)),
             None => self.send_timeout(waited),
@@ -92,13 +92,9 @@ impl Connection {
         query: PyBackedBytes,
         timeout: Option<f64>,
     ) -> PyResult<Vec<u8>> {
-        let waited = self.timeout(timeout)?;
-        let non_blocking = self.cluster()?.with_timeout(Duration::ZERO);
-        let mut pending = non_blocking.start_query(&query).map_err(to_exception)?;
-        if let Some(answer) = wait(py, &mut pending, waited)? {
-            return Ok(answer);
-        }
-        end_query(&mut pending, waited).map_err(to_exception)
+        let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
+        let answer = call(py, cluster, cluster.query_async(&query), waited)?;
+        answer.ok_or_else(|| to_exception(connection::query_timeout_error(cluster, waited)))
     }
 
     /// Sends a message, and returns its number. `receive` returns the answer with that number.
@@ -244,6 +240,20 @@ fn wait<T: Send>(
         result = py.detach(|| block_on(future.as_mut(), remaining.min(SIGNAL_CHECK_INTERVAL)));
     }
     result.transpose().map_err(to_exception)
+}
+
+/// Like [`wait`], for a new request or query. It can step the connection for its first moment.
+fn call<T: Send>(
+    py: Python<'_>,
+    cluster: &ClusterConnection,
+    future: impl Future<Output = Result<T, ConnectionError>> + Send,
+    timeout: Duration,
+) -> PyResult<Option<T>> {
+    let (mut future, first) = (pin!(future), timeout.min(SIGNAL_CHECK_INTERVAL));
+    match py.detach(|| block_on_call(cluster, future.as_mut(), first)) {
+        Some(result) => result.map(Some).map_err(to_exception),
+        None => wait(py, future, timeout - first),
+    }
 }
 
 #[pymodule]

@@ -148,7 +148,7 @@ impl Operations {
     fn begin(&self, step: Step, timeout: Duration) -> Operation {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let waker = Waker::from(Arc::new(OperationWaker(Arc::clone(&self.woken), id)));
-        Operation { id, timeout, step: Mutex::new(step), waker, process_id: std::process::id() }
+        Operation { id, timeout, step: Mutex::new(step), waker, process_id: os::process::id() }
     }
 }
 
@@ -224,7 +224,7 @@ impl Operation {
     /// The lock is not held while a step runs, because Python may switch threads meanwhile.
     fn take_step(&self) -> Step {
         let step = mem::replace(&mut *lock(&self.step), Step::Ended);
-        if std::process::id() == self.process_id {
+        if os::process::id() == self.process_id {
             return step;
         }
         // The step needs locks that the connection's thread may have held at the fork.

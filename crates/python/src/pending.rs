@@ -20,7 +20,7 @@ impl SharedAnswer {
 
     /// Makes this the attribute `pending` of an `AnswerTimeout`.
     pub(crate) fn add_to(self, py: Python<'_>, timeout: PyErr) -> PyErr {
-        let pending = PendingAnswer { answer: self, process_id: std::process::id() };
+        let pending = PendingAnswer { answer: self, process_id: os::process::id() };
         timeout.value(py).setattr("pending", pending).err().unwrap_or(timeout)
     }
 }
@@ -43,7 +43,7 @@ pub(crate) struct PendingAnswer {
 impl Drop for PendingAnswer {
     fn drop(&mut self) {
         // The answer needs a lock that the connection's thread may have held at a fork.
-        if std::process::id() != self.process_id {
+        if os::process::id() != self.process_id {
             std::mem::forget(self.answer.clone());
         }
     }

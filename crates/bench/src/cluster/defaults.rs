@@ -49,8 +49,8 @@ pub(crate) static CASES: [(Case, Sides); 5] = [
         Case {
             title: "defaults, 4,000 tasks, 100 B",
             topology: "coracle node and a ClusterConnection without options, each in its own \
-                       process; with syncs and exactly-once; the tasks almost fill the largest \
-                       window; Aeron as in \"cluster throughput\", with syncs",
+                       process; with syncs and exactly-once; more tasks on one thread gain \
+                       nothing; Aeron as in \"cluster throughput\", with syncs",
             columns: RATE_COLUMNS,
             measure: |runner| throughput(runner, 4_000),
         },

@@ -100,6 +100,10 @@ impl QueryTable {
         wakers.into_iter().for_each(Waker::wake);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_used() || self.lock().entries.is_empty()
+    }
+
     pub(crate) fn is_used(&self) -> bool {
         self.is_used.load(Ordering::Relaxed)
     }

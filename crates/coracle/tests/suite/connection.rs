@@ -239,6 +239,31 @@ fn batches_are_executed_in_order_and_again_when_the_log_is_replayed() {
 }
 
 #[test]
+fn threads_that_are_often_alone_take_turns_with_the_connection_and_get_their_own_answers() {
+    let fixture = Fixture::new(26_290);
+    let _node = fixture.launch(EchoService::default());
+    let cluster = connect(fixture.options()).unwrap();
+    std::thread::scope(|scope| {
+        for (thread, cluster) in (0..3_u8).zip(std::iter::repeat(&cluster)) {
+            scope.spawn(move || {
+                for round in 0..100_u8 {
+                    let message = vec![thread, round];
+                    let answer = match round % 4 {
+                        0 => cluster.query(&message),
+                        1 => cluster.start_request(&message).unwrap().wait(),
+                        _ => cluster.request(&message),
+                    };
+                    assert_eq!(answer, Ok(message));
+                    std::thread::sleep(Duration::from_micros(u64::from(round % 7) << (4 * thread)));
+                }
+            });
+        }
+    });
+    cluster.close().unwrap();
+    assert_eq!(fixture.embedded_drivers(), 0);
+}
+
+#[test]
 fn closed_connections_leave_nothing_in_a_snapshot() {
     let fixture = Fixture::new(26_200);
     let snapshot_length = |connections: u64| {

@@ -1,6 +1,9 @@
 //! Keeps the gateway connected to its cluster, and knows whether that answers.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -10,9 +13,9 @@ use wire::numbered::envelope::Envelope;
 
 use super::access::ANONYMOUS;
 use super::problem::Problem;
-use super::{Shared, report};
+use super::{Shared, lock, report};
 use connection::ConnectionStatus;
-use connection::{ClusterConnection, ConnectOptions, ConnectionError};
+use connection::{ClusterConnection, ConnectOptions, ConnectionError, Stepper};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than an election, so that load balancers do not drop all gateways during one.
@@ -68,7 +71,11 @@ impl Shared {
 
     fn set_trouble(&self, trouble: Option<String>) {
         if self.cluster.borrow().trouble != trouble {
-            report(trouble.as_deref().unwrap_or("the cluster answers"));
+            // All threads see about the same, and one line will do.
+            let text = trouble.as_deref().unwrap_or("the cluster answers");
+            if std::mem::replace(&mut *lock(&self.last_report), text.into()) != text {
+                report(text);
+            }
             self.cluster.send_modify(|state| state.trouble = trouble);
         }
     }
@@ -77,16 +84,43 @@ impl Shared {
 pub(super) async fn keep(shared: Arc<Shared>, members: String, options: ConnectOptions) {
     loop {
         let error = match ClusterConnection::connect_async(&members, options.clone()).await {
-            Ok(connection) => tokio::select! {
-                error = discard_messages(&connection) => error,
-                () = watch(&shared, &connection) => ConnectionError::Closed,
-            },
+            Ok(connection) => {
+                tokio::spawn(step(Stepper::new(&connection)));
+                tokio::select! {
+                    error = discard_messages(&connection) => error,
+                    () = watch(&shared, &connection) => ConnectionError::Closed,
+                }
+            }
             Err(error) => error,
         };
         shared.cluster.send_modify(|state| state.link = None);
         shared.set_trouble(Some(error.to_string()));
         sleep(PROBE_INTERVAL).await;
     }
+}
+
+/// Steps the connection until it ends. If that is not possible, its own thread does.
+async fn step(stepper: Option<Stepper>) -> Option<()> {
+    let stepper = stepper?;
+    let (network, mut timer) =
+        (stepper.network().watch_in_task().ok()?, pin!(sleep(Duration::ZERO)));
+    poll_fn(|context| {
+        while let Poll::Ready(ready) = network.poll_read_ready(context) {
+            let Ok(mut ready) = ready else { return Poll::Ready(None) };
+            ready.clear_ready();
+        }
+        let Some(span) = stepper.step(context.waker()) else { return Poll::Ready(None) };
+        // An earlier timer only costs a pass, and to move it would cost more.
+        let due = Instant::now() + span;
+        if !span.is_zero() && (timer.is_elapsed() || due < timer.deadline()) {
+            timer.as_mut().reset(due);
+        }
+        if span.is_zero() || timer.as_mut().poll(context).is_ready() {
+            context.waker().wake_by_ref();
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// What a service sends to the session unasked belongs to no caller.

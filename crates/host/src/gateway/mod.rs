@@ -2,8 +2,9 @@
 //! (docs/clients/http.md). It keeps no state of its callers, and runs on threads of its own.
 //!
 //! ```text
-//! server --> routes --access--> calls, bulk, socket, events --link--> one ClusterConnection
+//! server --> routes --access--> calls, bulk, socket, events --link--> ClusterConnection
 //! ```
+//! Each thread has a connection to the cluster, and steps it between its other tasks.
 
 mod access;
 mod budget;
@@ -23,6 +24,7 @@ mod routes;
 mod server;
 mod socket;
 mod tcp;
+mod threads;
 mod tls;
 mod turn;
 mod users;
@@ -30,10 +32,11 @@ mod users;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use runtime::Nanos;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
@@ -55,17 +58,26 @@ const REFUSAL_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Gateway {
     address: SocketAddr,
     is_draining: watch::Sender<bool>,
-    thread: Option<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
-/// What all connections of a gateway use.
+/// What the connections of one thread use.
 struct Shared {
+    common: Arc<Common>,
+    cluster: watch::Sender<link::State>,
+    /// Runs the tasks of this thread.
+    runtime: Handle,
+    /// Has a reference for each of its connections.
+    load: Arc<()>,
+}
+
+/// What all threads use: the limits, who may call, and the newest events.
+struct Common {
     options: GatewayOptions,
     timeout: Duration,
     idle_timeout: Duration,
     access: Mutex<Arc<Access>>,
     users: Option<Users>,
-    cluster: watch::Sender<link::State>,
     is_draining: watch::Sender<bool>,
     connections: Arc<Semaphore>,
     /// Those of the connections whose caller is known.
@@ -76,6 +88,8 @@ struct Shared {
     metrics: metrics::Metrics,
     /// When a refused handshake or token was last reported.
     refusal_reported_at: Mutex<Option<Instant>>,
+    /// What was last reported about the cluster.
+    last_report: Mutex<String>,
 }
 
 impl Gateway {
@@ -99,12 +113,11 @@ impl Gateway {
         let listener = server::bind(&options).map_err(fail)?;
         options.max_connections =
             options.max_connections.min(os::process::OpenFiles::shares().gateway);
-        let shared = Arc::new(Shared {
+        let common = Arc::new(Common {
             timeout: duration(options.timeout),
             idle_timeout: duration(options.idle_timeout),
             access: Mutex::new(Arc::new(access)),
             users,
-            cluster: watch::Sender::new(link::State::new(members)),
             is_draining: watch::Sender::new(false),
             connections: Arc::new(Semaphore::new(options.max_connections)),
             seats: Budget::new(
@@ -117,26 +130,15 @@ impl Gateway {
             recent: recent::Recent::default(),
             metrics: metrics::Metrics::new(),
             refusal_reported_at: Mutex::default(),
+            last_report: Mutex::default(),
             options,
         });
-        let (address, is_draining) = (listener.local_addr()?, shared.is_draining.clone());
-        let thread = os::signal::with_signals_blocked(|| {
-            let mut builder = tokio::runtime::Builder::new_multi_thread();
-            builder.worker_threads(shared.options.threads).thread_name("coracle-gateway");
-            let runtime = builder.enable_all().build()?;
-            let listener = {
-                let _entered = runtime.enter();
-                tokio::net::TcpListener::from_std(listener)?
-            };
-            runtime.spawn(link::keep(Arc::clone(&shared), members.to_string(), connect));
-            runtime.spawn(access::reload(Arc::clone(&shared), files));
-            runtime.spawn(users::refresh(Arc::clone(&shared)));
-            thread::Builder::new().spawn(move || {
-                runtime.block_on(server::run(&shared, listener));
-                runtime.shutdown_timeout(Duration::from_secs(1));
-            })
+        let (address, is_draining) = (listener.local_addr()?, common.is_draining.clone());
+        let mut gateway = Self { address, is_draining, threads: Vec::new() };
+        os::signal::with_signals_blocked(|| {
+            threads::start(&common, (members, &connect), (listener, files), &mut gateway.threads)
         })?;
-        Ok(Self { address, is_draining, thread: Some(thread) })
+        Ok(gateway)
     }
 
     /// Where it listens.
@@ -166,7 +168,15 @@ impl Gateway {
 impl Drop for Gateway {
     fn drop(&mut self) {
         self.is_draining.send_replace(true);
-        let _ = self.thread.take().map(JoinHandle::join);
+        self.threads.drain(..).for_each(|it| drop(it.join()));
+    }
+}
+
+impl std::ops::Deref for Shared {
+    type Target = Common;
+
+    fn deref(&self) -> &Common {
+        &self.common
     }
 }
 

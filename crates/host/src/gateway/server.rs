@@ -1,4 +1,4 @@
-//! Accepts connections, within their limits, and drains them at the end.
+//! Accepts connections, within their limits, and serves HTTP on each.
 
 use std::convert::Infallible;
 use std::io;
@@ -11,7 +11,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
@@ -39,6 +39,7 @@ pub(super) struct Peer {
     pub(super) certified: Option<Caller>,
     pub(super) tcp: Tcp,
     seat: Mutex<Seat>,
+    _load: Arc<()>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -58,6 +59,7 @@ impl Peer {
             certified: None,
             tcp,
             seat: seat.into(),
+            _load: Arc::clone(&shared.load),
             _permit: permit,
         }
     }
@@ -100,32 +102,38 @@ pub(super) fn bind(options: &GatewayOptions) -> Result<std::net::TcpListener, St
     listener.set_nonblocking(true).map(|()| listener).map_err(fail)
 }
 
-pub(super) async fn run(shared: &Arc<Shared>, listener: TcpListener) {
-    let (mut draining, surplus) = (pin!(shared.draining()), Arc::new(Semaphore::new(SURPLUS_MAX)));
+/// Gives each connection to the thread that has the fewest, of those that reach the cluster.
+pub(super) async fn accept(all: Vec<Arc<Shared>>, listener: TcpListener) {
+    let (first, surplus) = (&all[0], Arc::new(Semaphore::new(SURPLUS_MAX)));
+    let mut draining = pin!(first.draining());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             () = &mut draining => break,
         };
-        let Ok((socket, address)) = accepted else {
+        let rank = |it: &&Arc<Shared>| {
+            (it.cluster.borrow().trouble.is_some(), Arc::strong_count(&it.load))
+        };
+        let shared = all.iter().min_by_key(rank).unwrap_or(first);
+        let moved = accepted.and_then(|(socket, address)| {
+            let (socket, _entered) = (socket.into_std()?, shared.runtime.enter());
+            Ok((Tcp::new(TcpStream::from_std(socket)?), address))
+        });
+        let Ok((tcp, address)) = moved else {
             shared.metrics.failed_connections.inc();
             sleep(Duration::from_millis(10)).await;
             continue;
         };
-        let tcp = Tcp::new(socket);
         if let Ok(permit) = Arc::clone(&shared.connections).try_acquire_owned() {
-            tokio::spawn(serve(Peer::new(shared, tcp, Seat::Unnamed, permit), address));
+            shared.runtime.spawn(serve(Peer::new(shared, tcp, Seat::Unnamed, permit), address));
             continue;
         }
         shared.metrics.refused_connections.inc();
         if let Ok(permit) = Arc::clone(&surplus).try_acquire_owned() {
             let peer = Peer::new(shared, tcp, Seat::Surplus, permit);
-            tokio::spawn(timeout(2 * LINGER, serve(peer, address)));
+            shared.runtime.spawn(async move { timeout(2 * LINGER, serve(peer, address)).await });
         }
     }
-    drop(listener);
-    let all = u32::try_from(shared.options.max_connections).unwrap_or(u32::MAX);
-    let _ = timeout(shared.timeout, shared.connections.acquire_many(all)).await;
 }
 
 async fn open(peer: &mut Peer, address: SocketAddr) -> Option<Box<dyn Stream>> {

@@ -9,3 +9,4 @@ mod releases;
 mod scenarios;
 mod service_container;
 mod transport;
+mod wide_window;
