@@ -327,6 +327,13 @@ impl Oracle {
         self.log(format_args!("member {member}: service starts at {position}, event {count}"));
     }
 
+    /// An instance that ends without an event may only have tried the snapshot of another member.
+    /// Its position is not that of this member then, and `on_started` has checked its state.
+    pub(super) fn on_terminated(&mut self, member: usize) {
+        let progress = &mut self.members[member];
+        progress.has_started &= progress.count > progress.count_at_start;
+    }
+
     /// Called when a member's main service has applied event number `count`. Checks that all
     /// members apply the same events. `content` is the payload of a client message, otherwise
     /// empty.

@@ -5,7 +5,8 @@
 //! event to the [`Oracle`], which compares the members. The id I-14 in error messages names an
 //! invariant: see docs/internals/invariants.md, "Invariants".
 
-use std::collections::BTreeMap;
+mod state;
+
 use std::sync::{Arc, Mutex};
 
 use cluster_service::cluster::GaugeId;
@@ -18,6 +19,7 @@ use wire::cluster::rules::Signal;
 use wire::numbered::envelope::Envelope;
 use wire::numbered::{MARKED_HEADER_LENGTH, Marked, OpenEpoch, RequestHeader};
 
+use self::state::State;
 use super::contents::LONGEST_MESSAGE;
 use super::idempotency::{KEY_TIME, KeyedRequest};
 use super::oracle::{AppliedEvent, Event, Oracle};
@@ -65,88 +67,6 @@ pub(super) struct HashChainService {
 /// The id of one of three timers that client messages set, move and cancel again and again.
 fn reused_timer_id(argument: u8) -> i64 {
     -1 - i64::from(argument % 3)
-}
-
-/// Maximum number of timers in one record of a snapshot.
-const TIMERS_PER_RECORD: usize = 64;
-
-/// The state that all members must have in common at equal log positions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct State {
-    /// Number of events applied.
-    count: u64,
-    /// Hash of all events applied.
-    hash: u64,
-    /// Id of the next new timer. Unlike the ids of `reused_timer_id`, it is used only once.
-    next_timer: i64,
-    /// Deadline of each pending timer, in milliseconds.
-    timers: BTreeMap<i64, i64>,
-    /// Number of messages that the service has sent to itself.
-    sent: i64,
-    /// Number of its own messages that the service has received.
-    received: i64,
-    /// Number of client messages without a number.
-    echoes: i64,
-}
-
-impl State {
-    /// Encodes the state for a snapshot: one record with all fields and the number of timers, then
-    /// the timers in chunks.
-    fn encode(&self) -> Vec<Vec<u8>> {
-        let first = [
-            self.count.cast_signed(),
-            self.hash.cast_signed(),
-            self.next_timer,
-            self.sent,
-            self.received,
-            self.echoes,
-            i64::try_from(self.timers.len()).unwrap_or(i64::MAX),
-        ];
-        let mut messages = vec![first.map(i64::to_le_bytes).concat()];
-        let timers: Vec<_> = self.timers.iter().map(|(&id, &deadline)| [id, deadline]).collect();
-        messages.extend(timers.chunks(TIMERS_PER_RECORD).map(|chunk| {
-            chunk.iter().flatten().flat_map(|word| word.to_le_bytes()).collect::<Vec<u8>>()
-        }));
-        messages
-    }
-
-    /// Decodes the first record: the state without its timers, and the number of timers. Returns
-    /// `None` if the record is damaged.
-    fn decode(bytes: &[u8]) -> Option<(Self, usize)> {
-        let (words, []) = bytes.as_chunks::<8>() else { return None };
-        let words: &[_; 7] = words.first_chunk()?;
-        let [count, hash, next_timer, sent, received, echoes, timer_count] =
-            words.map(i64::from_le_bytes);
-        let (count, hash, timers) = (count.cast_unsigned(), hash.cast_unsigned(), BTreeMap::new());
-        let state = Self { count, hash, next_timer, timers, sent, received, echoes };
-        Some((state, usize::try_from(timer_count).ok()?))
-    }
-
-    /// Adds the timers of a record, and returns how many the record contains; `None` if it is
-    /// damaged.
-    fn add_timers(&mut self, bytes: &[u8]) -> Option<usize> {
-        let (words, []) = bytes.as_chunks::<8>() else { return None };
-        let (pairs, []) = words.as_chunks::<2>() else { return None };
-        let pairs = pairs.iter().map(|pair| pair.map(i64::from_le_bytes));
-        let before = self.timers.len();
-        self.timers.extend(pairs.map(|[id, deadline]| (id, deadline)));
-        Some(self.timers.len() - before)
-    }
-
-    /// The number of events and the hash, as in reports and in the answers to queries.
-    fn summary(&self) -> Vec<u8> {
-        [self.count, self.hash].map(u64::to_le_bytes).concat()
-    }
-
-    fn add_to_hash(&mut self, value: u64) {
-        let mixed = (self.hash ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        self.hash = mixed ^ (mixed >> 29);
-    }
-
-    /// How many timers are pending, and how many messages of the service to itself are in flight.
-    fn pending(&self) -> (usize, i64) {
-        (self.timers.len(), self.sent - self.received)
-    }
 }
 
 /// The hash of the chain in the first record of a snapshot.
@@ -414,6 +334,10 @@ impl ClusteredService for HashChainService {
         cluster_service::library::set_feed_file_length(cluster, super::feed::FILE_LENGTH);
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);
         self.show_echoes();
+    }
+
+    fn on_terminate(&mut self, _: &mut Cluster<'_>) {
+        lock(&self.oracle).on_terminated(self.member);
     }
 
     fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
