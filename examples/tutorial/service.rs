@@ -1,5 +1,6 @@
 //! The second release of the ledger of docs/tutorial.md.
 
+// In the tutorial's project, `v1` is a dependency on the shipped commit.
 pub mod v1;
 
 use coracle::typed::{

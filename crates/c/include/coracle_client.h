@@ -56,7 +56,9 @@ enum {
     CORACLE_TOO_LATE = -14,
     /* This history never had the event of this place, or the report of this cursor: the cluster
      * was restored, or is another one. */
-    CORACLE_OTHER_HISTORY = -15
+    CORACLE_OTHER_HISTORY = -15,
+    /* The service has ended this connection, because the client was silent. Connect again. */
+    CORACLE_DISCONNECTED = -16
 };
 
 /* Values of coracle_received.kind, each with the fields that it sets. Skip unknown kinds. */

@@ -24,6 +24,7 @@ const QUERY_TIMEOUT: c_int = -12;
 const ANSWER_TOO_LONG: c_int = -13;
 const TOO_LATE: c_int = -14;
 const OTHER_HISTORY: c_int = -15;
+const DISCONNECTED: c_int = -16;
 
 thread_local! {
     static LAST_ERROR: RefCell<CString> = RefCell::default();
@@ -62,6 +63,7 @@ const fn code_of(error: &ConnectionError) -> c_int {
         ConnectionError::SendTimeout { .. } => SEND_TIMEOUT,
         ConnectionError::AnswerTimeout { .. } => ANSWER_TIMEOUT,
         ConnectionError::Forgotten => FORGOTTEN,
+        ConnectionError::Disconnected => DISCONNECTED,
         ConnectionError::Closed => CLOSED,
         ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => QUERY_REFUSED,
         ConnectionError::QueryTimeout { .. } => QUERY_TIMEOUT,

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use wire::cluster::feed::{FeedPage, FeedRead, MAGIC, Mark, PageStatus, Start};
 use wire::cluster::private_events::take_selected;
+use wire::cluster::topics::{TopicEvent, TopicFilter, TopicsRead};
 use wire::message::Message as _;
 
 use crate::connect::encode;
@@ -29,6 +30,10 @@ pub struct FeedEvent<T = Vec<u8>> {
     pub place: FeedPlace,
     /// The cluster's time, in milliseconds since 1970.
     pub time: i64,
+    /// Empty if the event has none. Only a subscription shows it.
+    pub topic: String,
+    /// Counts the events of a public topic from 1, without gaps; 0 for other events.
+    pub topic_number: u64,
     /// What the service has emitted.
     pub payload: T,
 }
@@ -90,6 +95,19 @@ impl FeedPlace {
     /// # Errors
     /// See [`FeedError`]. The place has not changed.
     pub fn advance(&mut self, answer: &[u8]) -> Result<Vec<FeedEvent>, FeedError> {
+        self.advance_on(answer, &TopicFilter::default())
+    }
+
+    /// Whether this is the place before a page, as far as it can tell.
+    pub(crate) fn begins(&self, page: &FeedPage<'_>) -> bool {
+        self.number == page.number && (self.start != Start::Place || self.checksum == page.checksum)
+    }
+
+    pub(crate) fn advance_on(
+        &mut self,
+        answer: &[u8],
+        topics: &TopicFilter,
+    ) -> Result<Vec<FeedEvent>, FeedError> {
         let FeedPage { number, time, newest, checksum, status, mut bytes } =
             FeedPage::decode(answer).map_err(|_| FeedError::InvalidAnswer)?;
         let (mut mark, mut events) = (Mark { number, checksum, time }, Vec::new());
@@ -115,11 +133,19 @@ impl FeedPlace {
                 true => take_selected(&mut mark, &mut bytes),
                 false => mark.take(&mut bytes).map(Some),
             };
-            let Some(payload) = payload.ok_or(FeedError::InvalidAnswer)?.map(Vec::from) else {
-                continue;
-            };
-            let (number, place) = (mark.number.unsigned_abs(), place_at(mark));
-            events.push(FeedEvent { number, place, time: mark.time, payload });
+            let Some(bytes) = payload.ok_or(FeedError::InvalidAnswer)? else { continue };
+            let on_topic = TopicEvent::decode(bytes);
+            let topic = on_topic.map_or(&[][..], |it| it.topic);
+            if topics.admits(topic) {
+                events.push(FeedEvent {
+                    number: mark.number.unsigned_abs(),
+                    place: place_at(mark),
+                    time: mark.time,
+                    topic: String::from_utf8_lossy(topic).into_owned(),
+                    topic_number: on_topic.map_or(0, |it| it.number),
+                    payload: on_topic.map_or(bytes, |it| it.payload).to_vec(),
+                });
+            }
         }
         *self = place_at(mark);
         Ok(events)
@@ -163,8 +189,18 @@ pub const fn place_at(Mark { number, checksum, .. }: Mark) -> FeedPlace {
 }
 
 /// The same event with its decoded payload.
-pub const fn event_with<T>(event: &FeedEvent, payload: T) -> FeedEvent<T> {
-    FeedEvent { number: event.number, place: event.place, time: event.time, payload }
+pub fn event_with<T>(event: FeedEvent, payload: T) -> FeedEvent<T> {
+    let FeedEvent { number, place, time, topic, topic_number, .. } = event;
+    FeedEvent { number, place, time, topic, topic_number, payload }
+}
+
+/// Like [`FeedPlace::query`], but the events of its answer show their topics.
+#[must_use]
+pub fn query_with_topics(place: FeedPlace) -> Vec<u8> {
+    let (subscription_id, until, topics) = (0, i64::MAX, &[][..]);
+    let read =
+        TopicsRead { subscription_id, until, is_restart: false, needs_public: false, topics };
+    [place.query(), encode(&read)].concat()
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ mod query;
 pub mod reports;
 mod session;
 pub mod session_loop;
+mod subscriber;
 mod table_copy;
 mod transport;
 
@@ -49,7 +50,7 @@ pub use egress::EgressEvent;
 pub use endpoints::{AnnouncedEndpoints, EndpointsError};
 pub use error::{OfferError, SessionError};
 pub use exactly_once::{ExactlyOnce, ExactlyOnceError, ExactlyOnceEvent, ExactlyOnceOptions};
-pub use feed::{FeedError, FeedEvent, FeedPlace, event_with, place_at};
+pub use feed::{FeedError, FeedEvent, FeedPlace, event_with, place_at, query_with_topics};
 pub use ingress_claim::IngressClaim;
 pub use kept_session::{KeptSession, SnapshotAnswer};
 pub use numbered::SubmitError;
@@ -57,6 +58,7 @@ pub use query::{
     QueryAnswer, QueryClient, QueryFailure, QueryOptions, heard_at, queries_sharing_endpoints,
 };
 pub use session::patience::INGRESS_PATIENCE_MAX;
+pub use subscriber::Subscriber;
 pub use table_copy::TableCopy;
 pub use transport::Transport;
 pub use wire::cluster::egress::AdminResponseCode;

@@ -31,7 +31,7 @@ use crate::greeting::{response_channel, with_greeting};
 use crate::ingress::Ingress;
 use crate::transport::Transport;
 use member::{ConnectContext, Member};
-use open::{Attempt, OpenQuery, attempt_timeout};
+use open::{Attempt, OpenQuery, attempt_timeout, is_renewal};
 
 /// Maximum number of fragments that one pass reads.
 const FRAGMENT_LIMIT: usize = 256;
@@ -136,6 +136,8 @@ struct Router {
     service_id: i32,
     /// Index of the member that got the last query.
     last_member: usize,
+    /// Index of the member that pushes pages. It gets the renewals, so that no other does too.
+    pusher: Option<usize>,
     queries: BTreeMap<i64, OpenQuery>,
     /// Ids of the queries to send, in order.
     unsent: VecDeque<i64>,
@@ -185,6 +187,7 @@ impl QueryClient {
             first_heard_at: None,
             service_id: options.service_id,
             last_member: 0,
+            pusher: None,
             queries: BTreeMap::new(),
             unsent: VecDeque::new(),
             last_query_id: 0,
@@ -213,6 +216,7 @@ impl QueryClient {
         router.last_query_id += 1;
         let query = OpenQuery {
             payload: query.to_vec(),
+            is_renewal: is_renewal(query),
             submitted_at: now.mono,
             attempts: 0,
             state: Attempt::Unsent,
@@ -248,7 +252,8 @@ impl QueryClient {
         }
     }
 
-    /// Sends queries, and passes the id and the result of each finished one to `on_result`.
+    /// Sends queries, and passes the id and the result of each finished one to `on_result`. A
+    /// negative id is that of a subscription, and its result a page that a member has pushed.
     ///
     /// # Errors
     /// The client of the driver has ended, or the egress channel cannot be opened. Create a new
@@ -410,11 +415,16 @@ impl Router {
             _ if payload == BUSY.as_bytes() => member.active_at = now,
             _ => member.on_failure(reason(), now),
         }
+        let (position, member_id) = (Position(response.log_position), member.id());
+        let answer = QueryAnswer { payload, position, member_id };
+        if response.query_id < 0 {
+            return (response.status == AnswerStatus::Answered).then_some(Ok(answer));
+        }
         let query = self.queries.get_mut(&response.query_id)?;
         match response.status {
             AnswerStatus::Answered => {
-                let (position, member_id) = (Position(response.log_position), member.id());
-                return Some(Ok(QueryAnswer { payload, position, member_id }));
+                self.pusher = if query.is_renewal { Some(index) } else { self.pusher };
+                return Some(Ok(answer));
             }
             AnswerStatus::Refused => return Some(Err(QueryFailure::Refused { reason: reason() })),
             AnswerStatus::Unsupported if !query.unsupported_by.contains(&index) => {
@@ -454,7 +464,7 @@ impl Router {
 
     /// Returns the number of queries sent.
     fn send(&mut self, options: &QueryOptions, now: Nanos) -> usize {
-        let Self { members, last_member, queries, unsent, buffer, .. } = self;
+        let Self { members, last_member, pusher, queries, unsent, buffer, .. } = self;
         let mut count = 0;
         // The leader may just have been the first to respond.
         let spares_leader =
@@ -471,7 +481,13 @@ impl Router {
                     .filter(|&it| members[it].is_open() && !query.unsupported_by.contains(&it))
                     .min_by_key(|&it| {
                         let member = &members[it];
-                        (member.has_failed_recently(now), member.is_leader, member.is_busy(now))
+                        let is_other = query.is_renewal && *pusher != Some(it);
+                        (
+                            member.has_failed_recently(now),
+                            member.is_leader,
+                            is_other,
+                            member.is_busy(now),
+                        )
                     });
                 let waits = |it: &Member| it.is_busy(now) || it.is_leader && spares_leader;
                 let Some(index) = chosen.filter(|it| !waits(&members[*it])) else { break };

@@ -1,7 +1,7 @@
 //! The consumer's side of a copy of tables (docs/services/feed.md): it makes the queries, and joins
 //! their answers to rows.
 
-use wire::cluster::tables::{BEGIN_COPY, LAST_PAGE, NEXT_PAGE};
+use wire::cluster::tables::{BEGIN_COPY, LAST_PAGE, NEXT_PAGE, TOPIC_PREFIX};
 
 use crate::{FeedError, FeedPlace};
 
@@ -22,6 +22,12 @@ impl TableCopy {
         let names: Vec<_> = tables.into_iter().map(|it| it.as_ref().to_string()).collect();
         let query = [BEGIN_COPY, names.join("\n").as_bytes()].concat();
         Self { query: Some(query), place: None, unfinished: Vec::new() }
+    }
+
+    /// The rows that the service has for these topics (docs/services/topics.md). Each has its topic
+    /// in the place of a table's name.
+    pub fn of_topics(topics: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        Self::new(topics.into_iter().map(|it| [TOPIC_PREFIX, it.as_ref()].concat()))
     }
 
     /// From where to follow the feed; `None` until all rows are read.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use archive_client::Secret;
 use runtime::Nanos;
 use runtime::config::Interval;
+use runtime::multicast::Group;
 
 runtime::config! {
     /// Options of a service container. They cannot change once the container is launched.
@@ -73,6 +74,10 @@ runtime::config! {
         feed_age: Interval = Interval(Nanos::from_secs(7 * 86_400)), "coracle.feed.age";
         /// Bytes of events that this member sends to all consumers in a second, at least 1 MiB.
         feed_rate: i64 = 32 << 20, "coracle.feed.rate";
+        /// The group to which the leader sends the events of public topics, in clear text.
+        feed_multicast: Option<Group> = None, "coracle.feed.multicast";
+        /// The time to live of these datagrams. With 1 they pass no router.
+        feed_multicast_ttl: u8 = 1, "coracle.feed.multicast.ttl";
         /// An existing directory of this member for `feed-N`. If unset: the cluster's directory.
         feed_directory: Option<PathBuf> = None, "coracle.feed.dir";
     }

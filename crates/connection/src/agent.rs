@@ -22,6 +22,8 @@ use super::exchange::Exchange;
 use super::link::{Link, Target};
 use super::mailbox::{Mailbox, WorkerEvent};
 use super::members::{self, Member};
+use super::options::timeout_ms;
+use super::query::Listeners;
 use super::window::WINDOW_MAX;
 use super::{ClusterConnection, ConnectOptions, ConnectionError, ConnectionStatus, Received};
 use closing::Closing;
@@ -88,6 +90,7 @@ pub struct ConnectionAgent<H> {
     ports: Ports,
     phase: Phase,
     exchange: Exchange,
+    listeners: Listeners,
     /// When the connection fails unless it is open.
     connect_deadline: Nanos,
     /// The ids of session and leader in the status; `None` while no leader is connected.
@@ -132,6 +135,7 @@ impl<H: Host> ConnectionAgent<H> {
         let mut exchange = if options.is_numbered {
             Exchange::with_numbers(client_name(ports), options.window.unwrap_or(WINDOW_MAX))
                 .paced(options.window.is_none())
+                .with_heartbeats(options.disconnect_after.and_then(|it| timeout_ms(it).ok()))
         } else {
             Exchange::without_numbers()
         };
@@ -151,6 +155,7 @@ impl<H: Host> ConnectionAgent<H> {
             ports: ports.clone(),
             phase: Phase::Pausing { until: now.mono },
             exchange,
+            listeners: Listeners::default(),
             connected: None,
             last_failure: None,
             is_busy: false,
@@ -180,7 +185,8 @@ impl<H: Host> ConnectionAgent<H> {
         let delivered = events.len();
         let taken = self.mailbox.synchronize(events, unsent, now.mono);
         self.is_busy |= delivered > 0 || taken.done > 0;
-        let work = work?.and(taken);
+        let heard = self.listeners.poll(&self.mailbox.queries, &*self.ports.network, now.mono);
+        let work = work?.and(taken).and(heard);
         // The driver comes first in the next pass, and then finds these messages.
         Ok(if taken.done > 0 { work.and(self.send(now)?) } else { work })
     }
@@ -252,6 +258,9 @@ impl<H: Host> ConnectionAgent<H> {
 
     /// Reports a new or lost connection to a leader, and sends the messages that are due.
     fn send(&mut self, now: Now) -> Result<Work, ConnectionError> {
+        if self.exchange.is_disconnected() {
+            return Err(ConnectionError::Disconnected);
+        }
         let Phase::Linked(link) = &mut self.phase else { return Ok(Work::NONE) };
         let Some(sessions) = &mut link.sessions else { return Ok(Work::NONE) };
         let (cluster, exchange) = (&sessions.cluster, &mut self.exchange);

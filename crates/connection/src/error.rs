@@ -76,6 +76,13 @@ pub enum ConnectionError {
     /// The connection continues as a new client.
     #[error("the service has forgotten this client: the message may or may not have been executed")]
     Forgotten,
+    /// The service has ended this connection: see
+    /// [`disconnect_after`](super::ConnectOptions::disconnect_after).
+    #[error(
+        "the service has ended this connection, because it was silent for too long, and executes \
+         no further message of it: connect again"
+    )]
+    Disconnected,
     /// The service does not implement `query` on any member that the client reaches.
     #[error("the service answers no queries: it has to implement ClusteredService::query")]
     QueriesUnsupported,

@@ -6,6 +6,7 @@ use cluster_client::numbered::{Answer, Numbered, TooLongAnswer, on_marked, renam
 use cluster_client::reports::ReportReceiver;
 use cluster_client::session_loop::Messages;
 use runtime::{Nanos, Work};
+use wire::numbered::connections::{Ended, HEARTBEATS_PER_TIMEOUT, Heartbeat};
 use wire::numbered::{
     AnswerHeader, AnswerStatus, EpochOpened, MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch,
     answers, window,
@@ -63,6 +64,11 @@ struct Numbering {
     handshake: Option<Handshake>,
     /// When it may ask for the service's window; [`Nanos::MAX`] once it knows that.
     question_due: Nanos,
+    /// The chosen time of silence in milliseconds, and when the next heartbeat is due.
+    heartbeats: Option<(u32, Nanos)>,
+    /// Once the service has ended the connection, only the messages in the window are sent. Their
+    /// answers tell which of them were executed.
+    is_disconnected: bool,
 }
 
 #[derive(Default)]
@@ -96,6 +102,8 @@ impl Exchange {
             number_offset: 0,
             handshake: Some(Handshake::default()),
             question_due: Nanos(i64::MIN),
+            heartbeats: None,
+            is_disconnected: false,
         };
         Self { numbering: Some(numbering), ..Self::without_numbers() }
     }
@@ -104,6 +112,18 @@ impl Exchange {
     pub(crate) fn paced(mut self, is_paced: bool) -> Self {
         self.numbering.iter_mut().for_each(|it| it.pace = is_paced.then(Pace::new));
         self
+    }
+
+    /// For a connection that has chosen after how much silence it ends.
+    pub(crate) fn with_heartbeats(mut self, timeout_ms: Option<u32>) -> Self {
+        let heartbeats = timeout_ms.map(|it| (it, Nanos(i64::MIN)));
+        self.numbering.iter_mut().for_each(|it| it.heartbeats = heartbeats);
+        self
+    }
+
+    /// Whether the service has ended the connection, and has answered all that it was sent.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.numbering.as_ref().is_some_and(|it| it.is_disconnected && it.numbered.waiting() == 0)
     }
 
     /// Whether the service is known to understand the messages of this exchange.
@@ -177,6 +197,8 @@ impl Exchange {
                 } else if let Some(limit) = window::of_answer(message) {
                     numbering.question_due = Nanos::MAX;
                     self.events.push(WorkerEvent::Window(limit));
+                } else if let Some(Ended { epoch, .. }) = Ended::decode(message) {
+                    numbering.is_disconnected |= numbering.numbered.epoch() == Some(epoch);
                 }
                 if let Some(TooLongAnswer { number, length, max, .. }) =
                     numbering.numbered.take_too_long_answer()
@@ -198,6 +220,7 @@ impl Messages for Exchange {
         }
         if let Some(numbering) = &mut self.numbering {
             numbering.attachment_replies = 0;
+            numbering.heartbeats.iter_mut().for_each(|it| it.1 = Nanos(i64::MIN));
             numbering.handshake.iter_mut().for_each(|it| *it = Handshake::default());
             numbering.pace.iter_mut().for_each(Pace::on_new_leader);
             Messages::on_new_leader(&mut numbering.numbered, cluster, is_new_session);
@@ -235,6 +258,7 @@ impl Numbering {
         now: Nanos,
         mut offer: impl FnMut(&[u8]) -> bool,
     ) -> Work {
+        let heartbeat = self.send_heartbeat(now, &mut offer);
         if self.numbered.waiting() >= CROWDED
             && now >= self.question_due
             && sends_batches(&self.numbered)
@@ -243,7 +267,7 @@ impl Numbering {
             self.question_due = now + QUESTION_INTERVAL;
         }
         self.pace.iter_mut().for_each(|it| it.on_unanswered(self.numbered.waiting(), now));
-        while let Some(message) = unsent.front()
+        while let Some(message) = unsent.front().filter(|_| !self.is_disconnected)
             && self.pace.as_mut().is_none_or(Pace::admits)
             && self.numbered.submit(message).is_ok()
         {
@@ -256,7 +280,22 @@ impl Numbering {
             handshake.awaits_reply |= work.done > 0;
         }
         let holding = self.pace.as_ref().filter(|_| unsent.front().is_some());
-        holding.map_or(work, |pace| work.due(pace.slow_at()))
+        holding.map_or(work, |pace| work.due(pace.slow_at())).and(heartbeat)
+    }
+
+    fn send_heartbeat(&mut self, now: Nanos, offer: impl FnOnce(&[u8]) -> bool) -> Work {
+        let (Some((timeout_ms, due)), Some(epoch)) = (&mut self.heartbeats, self.numbered.epoch())
+        else {
+            return Work::NONE;
+        };
+        if now < *due {
+            return Work::NONE.due(*due);
+        }
+        let (client, timeout_ms) = (self.client, *timeout_ms);
+        let is_sent = offer(&Heartbeat { client, epoch, timeout_ms }.encode());
+        let pause = if is_sent { timeout_ms / HEARTBEATS_PER_TIMEOUT } else { 1 };
+        *due = now + Nanos::from_millis(pause.into());
+        Work::done(is_sent.into()).due(*due)
     }
 
     #[inline]
@@ -296,6 +335,8 @@ impl Numbering {
             WorkerEvent::Received(Received::Unanswered { number })
         }));
         self.number_offset = self.submitted;
+        // The next name would be another connection, which its caller does not expect.
+        self.is_disconnected |= self.heartbeats.is_some();
         // A random name plus 1 is as unlikely to be in use as another random name.
         self.client = self.client.wrapping_add(1);
         rename(&mut self.numbered, self.client);

@@ -29,6 +29,7 @@ mod query;
 pub mod remote;
 mod reports;
 mod stepping;
+mod subscription;
 mod thread;
 mod turn;
 mod window;
@@ -37,7 +38,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 pub use blocking::block_on;
@@ -46,9 +47,10 @@ pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy
 pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
-pub use options::{ConnectOptions, DriverChoice, check_options};
+pub use options::{ConnectOptions, DriverChoice, check_options, timeout_ms};
 pub use query::{PendingQuery, query_timeout_error};
 pub use stepping::{Stepper, block_on_call};
+pub use subscription::{FeedSubscription, SubscribeOptions};
 
 use mailbox::{Call, Mailbox};
 use stepping::Stepping;
@@ -366,6 +368,17 @@ impl PendingAnswer {
     pub fn wait_for(&mut self, timeout: Duration) -> Result<Vec<u8>, ConnectionError> {
         let answer = block_on(Pin::new(&mut *self), timeout);
         answer.unwrap_or_else(|| Err(answer_timeout(self.call.mailbox(), timeout)))
+    }
+
+    /// Returns the answer if it has arrived. Never blocks.
+    ///
+    /// # Errors
+    /// As [`PendingAnswer::wait`], except for the timeout.
+    pub fn try_wait(&mut self) -> Result<Option<Vec<u8>>, ConnectionError> {
+        match self.call.poll_answer(&Context::from_waker(Waker::noop())) {
+            Poll::Ready(answer) => answer.map(Some),
+            Poll::Pending => Ok(None),
+        }
     }
 }
 

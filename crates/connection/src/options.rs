@@ -7,6 +7,7 @@ use cluster_client::reports::ReportCursor;
 use driver::config::Encryption;
 use runtime::config::Setting;
 use runtime::secret::{SECRET_BYTES_MAX, Secret};
+use wire::numbered::connections::TIMEOUTS_MS;
 use wire::position::is_term_length;
 
 use super::ConnectionError;
@@ -40,6 +41,7 @@ pub struct ConnectOptions {
     pub(crate) encryption: Option<Encryption>,
     pub(crate) connect_timeout: Duration,
     pub(crate) timeout: Duration,
+    pub(crate) disconnect_after: Option<Duration>,
     /// `None` for an automatic window.
     pub(crate) window: Option<usize>,
     pub(crate) base_port: u16,
@@ -69,6 +71,7 @@ impl ConnectOptions {
             encryption: None,
             connect_timeout: Duration::from_secs(10),
             timeout: Duration::from_secs(30),
+            disconnect_after: None,
             window: None,
             base_port: wire::cluster::BASE_PORT,
             local_address: None,
@@ -132,6 +135,12 @@ impl ConnectOptions {
         Self { timeout, ..self }
     }
 
+    /// After how much silence of this client a service with `Disconnects` ends the connection: from
+    /// 1 s to 1 h (docs/services/connections.md). By default that takes about 10 s.
+    pub fn disconnect_after(self, silence: Duration) -> Self {
+        Self { disconnect_after: Some(silence), ..self }
+    }
+
     /// How many messages may wait for answers: from 1 to 16,384. It must not exceed a
     /// `DeduplicationLimits::window` that the service has chosen. By default the window follows the
     /// rate and the latency, from 64 on.
@@ -193,8 +202,9 @@ impl ConnectOptions {
     /// There is no such option, or the text is not a value for it.
     pub fn set(self, option: &str, text: &str) -> Result<Self, ConnectionError> {
         let rule = "unknown option, expected numbered, secret, secret_file, key_file, encryption, \
-                    connect_timeout, timeout, window, base_port, local_address, term_length, \
-                    driver, name, recipient, reports_after, auto_acknowledge or read_only";
+                    connect_timeout, timeout, disconnect_after, window, base_port, local_address, \
+                    term_length, driver, name, recipient, reports_after, auto_acknowledge or \
+                    read_only";
         let options = self.parse_option(option, text).map_err(|it| invalid(option, text, &it))?;
         // A misspelled option may have the secret as its value.
         options.ok_or_else(|| invalid(option, "...", rule))
@@ -211,6 +221,7 @@ impl ConnectOptions {
             "encryption" => self.encryption(Setting::parse(text)?),
             "connect_timeout" => self.connect_timeout(parse_duration(text)?),
             "timeout" => self.timeout(parse_duration(text)?),
+            "disconnect_after" => self.disconnect_after(parse_duration(text)?),
             "window" => self.window(Setting::parse(text)?),
             "base_port" => self.base_port(text.parse().map_err(|_| "expected a port")?),
             "local_address" => self.local_address(text),
@@ -230,6 +241,13 @@ impl ConnectOptions {
         if let Some(window) = self.window.filter(|it| !(1..=WINDOW_MAX).contains(it)) {
             return Err(invalid("window", window, &format!("expected 1 to {WINDOW_MAX}")));
         }
+        if let Some(silence) = self.disconnect_after {
+            let invalid = |rule| invalid("disconnect_after", format_args!("{silence:?}"), rule);
+            timeout_ms(silence).map_err(invalid)?;
+            if !self.is_numbered || self.is_read_only {
+                return Err(invalid("needs a connection that sends numbered messages"));
+            }
+        }
         if let Some(length) = self.term_length.filter(|length| !is_term_length(*length)) {
             return Err(invalid("term_length", length, "expected a power of two from 64k to 1g"));
         }
@@ -245,6 +263,15 @@ impl ConnectOptions {
         }
         Ok(())
     }
+}
+
+/// The value of `disconnect_after` in a heartbeat.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn timeout_ms(silence: Duration) -> Result<u32, &'static str> {
+    let millis = silence.as_millis().try_into().ok();
+    millis.filter(|it| TIMEOUTS_MS.contains(it)).ok_or("expected 1s to 1h")
 }
 
 pub(crate) fn invalid(option: &str, value: impl std::fmt::Display, rule: &str) -> ConnectionError {

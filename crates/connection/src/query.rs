@@ -1,5 +1,6 @@
 //! The methods of a connection for queries: reads that do not go through the log.
 
+mod listeners;
 mod table;
 mod worker;
 
@@ -9,7 +10,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-pub(crate) use table::QueryTable;
+pub(crate) use listeners::Listeners;
+pub(crate) use table::{QueryResult, QueryTable};
 pub(crate) use worker::QueryWorker;
 
 use super::mailbox::Mailbox;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use os::udp::OsNetwork;
 use runtime::idle::IdleAction;
 use runtime::network::Network as _;
-use runtime::{Agent as _, Nanos, Now};
+use runtime::{Agent as _, Nanos};
 
 use super::ClusterConnection;
 use super::agent::{ConnectionAgent, Host as _};
@@ -50,18 +50,19 @@ impl Stepping {
     pub(crate) fn run(&self, agent: ConnectionAgent<OsHost>) {
         *self.lock() = Some((agent, Idling::new()));
         loop {
-            let now = os::clock::now();
-            if let Some(span) = self.mailbox.turn.rest(now.mono) {
+            if let Some(span) = self.mailbox.turn.rest(os::clock::now_mono()) {
                 thread::park_timeout(to_duration(span));
                 continue;
             }
-            let Some(action) = self.pass(self.lock(), now, true) else { return };
+            let Some(action) = self.pass(self.lock(), true) else { return };
             os::thread::perform(action, &*self.network);
         }
     }
 
     /// Returns what follows the pass; `None` after the end.
-    fn pass(&self, mut running: Running<'_>, now: Now, may_yield: bool) -> Option<IdleAction> {
+    fn pass(&self, mut running: Running<'_>, may_yield: bool) -> Option<IdleAction> {
+        // Under the lock, so that no pass gets an earlier time than the one before.
+        let now = os::clock::now();
         let was_in_pass = IS_IN_PASS.replace(true);
         let result = catch_unwind(AssertUnwindSafe(|| {
             let (agent, idling) = running.as_mut()?;
@@ -88,11 +89,10 @@ impl Stepping {
 
     /// For a blocking caller: does something that takes at most `span`. False without the turn.
     fn step_in_call(&self, span: Duration) -> bool {
-        let now = os::clock::now();
-        if !self.mailbox.turn.keep(now.mono + GRACE + GRACE) {
+        if !self.mailbox.turn.keep(os::clock::now_mono() + GRACE + GRACE) {
             return false;
         }
-        let action = match self.try_lock().map(|it| self.pass(it, now, true)) {
+        let action = match self.try_lock().map(|it| self.pass(it, true)) {
             Some(Some(IdleAction::Wait(it))) => IdleAction::Wait(it.min(GRACE).min(to_nanos(span))),
             Some(action) => action.unwrap_or(IdleAction::Continue),
             None => IdleAction::Yield,
@@ -133,20 +133,20 @@ impl Stepper {
     /// Does what is due. Call it again after the returned time, when `waker` is woken, or when the
     /// network becomes readable. `None` once the connection has ended.
     pub fn step(&self, waker: &Waker) -> Option<Duration> {
-        let (stepping, mut now, mut span) = (&self.0, os::clock::now(), Nanos(0));
+        let (stepping, mut now, mut span) = (&self.0, os::clock::now_mono(), Nanos(0));
         for _ in 0..TASK_PASSES_MAX {
-            stepping.mailbox.turn.give_to_task(waker, now.mono + GRACE);
+            stepping.mailbox.turn.give_to_task(waker, now + GRACE);
             let Some(running) = stepping.try_lock() else { break };
             // A pass may leave a socket readable, of which the event loop would not tell again.
-            if let IdleAction::Wait(wait) = stepping.pass(running, now, false)?
+            if let IdleAction::Wait(wait) = stepping.pass(running, false)?
                 && !stepping.network.has_news()
             {
                 span = wait;
                 break;
             }
-            now = os::clock::now();
+            now = os::clock::now_mono();
         }
-        stepping.mailbox.turn.extend(now.mono + span + GRACE);
+        stepping.mailbox.turn.extend(now + span + GRACE);
         Some(to_duration(span))
     }
 }

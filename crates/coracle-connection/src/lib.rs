@@ -10,6 +10,6 @@
 #[doc(inline)]
 pub use connection::{
     ClusterConnection, ConnectOptions, ConnectionError, ConnectionStatus, DriverChoice, Encryption,
-    FeedError, FeedEvent, FeedPlace, InvalidCursor, LateAnswer, LogIdentity, PendingAnswer,
-    PendingQuery, Received, ReportCursor, ReportError, TableCopy,
+    FeedError, FeedEvent, FeedPlace, FeedSubscription, InvalidCursor, LateAnswer, LogIdentity,
+    PendingAnswer, PendingQuery, Received, ReportCursor, ReportError, SubscribeOptions, TableCopy,
 };

@@ -77,7 +77,10 @@ pub use ::driver::config::Encryption;
 #[doc(inline)]
 pub use coracle_connection as connection;
 #[doc(inline)]
-pub use coracle_connection::{ClusterConnection, ConnectOptions, ConnectionError, ReportCursor};
+pub use coracle_connection::{
+    ClusterConnection, ConnectOptions, ConnectionError, FeedSubscription, ReportCursor,
+    SubscribeOptions,
+};
 #[doc(inline)]
 pub use host::{
     Archive, ArchiveSession, ArchiveSessionError, ArchiveStartError, ArchiveThreadOptions, Client,

@@ -45,6 +45,12 @@ pub enum LaunchError {
         /// Number of services in the options.
         configured: usize,
     },
+    /// Two typed services would share their timers, versions and limits.
+    #[error(
+        "services {0} and {1} are both typed, and a node has at most one such service: make the \
+         second a part of the same state, or a consumer of the feed (docs/services/several.md)"
+    )]
+    SecondTyped(usize, usize),
     /// Other hosts could use the node in clear text.
     #[error(transparent)]
     Exposed(#[from] runtime::encryption::Exposed),
@@ -115,7 +121,7 @@ pub struct Apart {
 /// See [`LaunchError`].
 pub fn launch(
     mut config: Config,
-    services: Vec<Box<dyn ClusteredService>>,
+    mut services: Vec<Box<dyn ClusteredService>>,
     authenticator: Box<dyn Authenticator>,
     ports: &Ports,
     now: Now,
@@ -125,6 +131,7 @@ pub fn launch(
     if given != configured || service_count < given {
         return Err(LaunchError::Services { given, configured: configured.min(service_count) });
     }
+    check_one_is_typed(&mut services)?;
     config.choose_encryption(None, ports)?;
     crate::config::check_key(&config, true, ports, now)?;
     config.cluster.is_log_synced = config.is_synced();
@@ -182,6 +189,16 @@ pub fn launch(
         cores,
         observer: None,
     })
+}
+
+fn check_one_is_typed(services: &mut [Box<dyn ClusteredService>]) -> Result<(), LaunchError> {
+    let mut typed = services.iter_mut().enumerate().filter_map(|(id, service)| {
+        service.as_managed().filter(|it| !it.type_name().is_empty()).map(|_| id)
+    });
+    typed
+        .next()
+        .zip(typed.next())
+        .map_or(Ok(()), |(one, other)| Err(LaunchError::SecondTyped(one, other)))
 }
 
 /// Lets the module tell the other members whether all services of this one accept batches.

@@ -21,6 +21,7 @@ pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Conn
             "read_only" => options.read_only(value.extract()?),
             "connect_timeout" => options.connect_timeout(to_duration(&name, value.extract()?)?),
             "timeout" => options.timeout(to_duration(&name, value.extract()?)?),
+            "disconnect_after" => options.disconnect_after(to_duration(&name, value.extract()?)?),
             "secret_file" => options.secret_file(value.extract::<PathBuf>()?),
             "key_file" => options.key_file(value.extract::<PathBuf>()?),
             "secret" => match value.cast::<PyBytes>() {
@@ -79,6 +80,7 @@ pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
         ConnectionError::SendTimeout { .. } => "SendTimeout",
         ConnectionError::AnswerTimeout { .. } => "AnswerTimeout",
         ConnectionError::Forgotten => "Forgotten",
+        ConnectionError::Disconnected => "Disconnected",
         ConnectionError::Closed => "Closed",
         ConnectionError::QueriesUnsupported => "QueriesUnsupported",
         ConnectionError::QueryRefused { .. } => "QueryRefused",

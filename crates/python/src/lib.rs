@@ -28,9 +28,9 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Connects to "host1,host2,host3", "host1:9002,..." or "0=host1:9002,...".
 ///
-/// Options: numbered, secret, secret_file, connect_timeout, timeout, window, base_port,
-/// local_address, term_length, driver, name, recipient, reports_after, auto_acknowledge, read_only.
-/// Times are in seconds.
+/// Options: numbered, secret, secret_file, connect_timeout, timeout, disconnect_after, window,
+/// base_port, local_address, term_length, driver, name, recipient, reports_after, auto_acknowledge,
+/// read_only. Times are in seconds.
 #[pyfunction]
 #[pyo3(signature = (members, **options))]
 fn connect(

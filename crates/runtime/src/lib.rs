@@ -25,6 +25,7 @@ pub mod invoker;
 pub mod liveness;
 pub mod lock_owners;
 pub mod mark_file;
+pub mod multicast;
 pub mod network;
 pub mod point;
 pub mod ports;

@@ -11,6 +11,7 @@ use cluster_client::{
     NoCredentials, OfferError, QueryClient, QueryOptions, SubmitError,
 };
 use runtime::{Agent, Halt, Nanos, Now, Work};
+use wire::numbered::attachment::Attachment;
 
 use crate::history::History;
 use crate::lock;
@@ -24,6 +25,9 @@ const FRAGMENT_LIMIT: usize = 64;
 /// answers for longer than this, so that the test includes repeated messages.
 const RESEND_AFTER: Nanos = Nanos::from_millis(150);
 
+/// The next name of a client is higher by this, which exceeds the number of clients.
+const NAME_STEP: i64 = 100;
+
 /// The state that the test run shares with one client.
 #[derive(Default)]
 pub(crate) struct Mailbox {
@@ -33,6 +37,8 @@ pub(crate) struct Mailbox {
     pub(crate) unanswered: Option<Vec<u8>>,
     /// Set by the run to make the client close its session and open a new one.
     pub(crate) must_reconnect: bool,
+    /// The same to make it end its connection, once that has all its answers.
+    pub(crate) must_disconnect: bool,
     pub(crate) is_connected: bool,
     /// Only the first client sends queries, and takes reports.
     pub(crate) queries: Vec<Vec<u8>>,
@@ -59,7 +65,8 @@ enum Stage {
 
 enum Session {
     Plain(Box<ClusterClient>),
-    Numbered(Box<ExactlyOnce>),
+    /// With the name of its client.
+    Numbered(Box<ExactlyOnce>, i64),
 }
 
 impl Clients {
@@ -80,9 +87,7 @@ impl Clients {
         if !self.setup.is_exactly_once {
             return Session::Plain(Box::new(cluster));
         }
-        let options =
-            ExactlyOnceOptions { resend_after: RESEND_AFTER, ..ExactlyOnceOptions::new(name) };
-        Session::Numbered(Box::new(ExactlyOnce::new(cluster, options)))
+        Session::Numbered(numbered(cluster, name), name)
     }
 }
 
@@ -123,9 +128,20 @@ impl Agent for Clients {
             if std::mem::take(&mut mailbox.must_reconnect) {
                 session.replace(connect(&self.config, client, now));
             }
+            if let (Session::Numbered(old, name), true) = (&mut *session, mailbox.must_disconnect)
+                && let Some(epoch) = old.epoch().filter(|_| old.waiting() == 0)
+                && old
+                    .cluster_mut()
+                    .offer(&Attachment { client: *name, epoch, session: None }.encode())
+                    .is_ok()
+            {
+                (*name, mailbox.must_disconnect) = (*name + NAME_STEP, false);
+                let new = numbered(connect(&self.config, client, now), *name);
+                std::mem::replace(old, new).into_cluster().close();
+            }
             let result = match session {
                 Session::Plain(cluster) => step_plain(cluster, mailbox, now),
-                Session::Numbered(client) => step_numbered(client, reports.take(), mailbox, now),
+                Session::Numbered(client, _) => step_numbered(client, reports.take(), mailbox, now),
             };
             match result {
                 Ok(done) => work = work.and(done),
@@ -141,9 +157,15 @@ impl Session {
     fn replace(&mut self, new: ClusterClient) {
         match self {
             Self::Plain(cluster) => std::mem::replace(&mut **cluster, new).close(),
-            Self::Numbered(client) => client.replace_cluster(new).close(),
+            Self::Numbered(client, _) => client.replace_cluster(new).close(),
         }
     }
+}
+
+fn numbered(cluster: ClusterClient, name: i64) -> Box<ExactlyOnce> {
+    let options =
+        ExactlyOnceOptions { resend_after: RESEND_AFTER, ..ExactlyOnceOptions::new(name) };
+    Box::new(ExactlyOnce::new(cluster, options))
 }
 
 fn connect(config: &cluster_client::Config, handle: &Handle, now: Now) -> ClusterClient {
@@ -177,7 +199,7 @@ fn step_numbered(
     mailbox: &mut Mailbox,
     now: Now,
 ) -> Result<Work, Problem> {
-    while let Some(message) = mailbox.unsent.front() {
+    while let Some(message) = mailbox.unsent.front().filter(|_| !mailbox.must_disconnect) {
         match client.try_submit(message) {
             Ok(_) => drop(mailbox.unsent.pop_front()),
             Err(SubmitError::WindowFull(_)) => break,

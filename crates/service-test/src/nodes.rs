@@ -217,6 +217,11 @@ impl Nodes {
                 lock(&self.mailboxes)[client].must_reconnect = true;
                 span_ms = 20;
             }
+            Fault::Disconnect => {
+                let client = random_index(rng, self.setup.clients);
+                lock(&self.mailboxes)[client].must_disconnect = true;
+                span_ms = 20;
+            }
             Fault::Snapshot => {
                 // As `coracle snapshot` does.
                 let toggle = self.counter(leader, Gauge::ControlToggle.type_id());

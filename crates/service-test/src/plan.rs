@@ -41,6 +41,9 @@ pub enum Fault {
     Reconnect,
     /// The cluster takes a snapshot, from which members start later.
     Snapshot,
+    /// A client closes its connection, and goes on as a new one. Only for a typed service with
+    /// `Disconnects`, and without a model, which would not know what `on_disconnect` does.
+    Disconnect,
 }
 
 impl Fault {
@@ -59,6 +62,7 @@ impl Fault {
         Self::LoseAnswers,
         Self::Reconnect,
         Self::Snapshot,
+        Self::Disconnect,
     ];
 }
 
@@ -78,6 +82,7 @@ impl fmt::Display for Fault {
             Self::LoseAnswers => "answers are lost",
             Self::Reconnect => "a client opens a new session",
             Self::Snapshot => "the cluster takes a snapshot",
+            Self::Disconnect => "a client disconnects",
         })
     }
 }
@@ -149,6 +154,7 @@ pub(crate) fn generate(
 
 fn generate_faults(setup: &Setup, rng: &mut Rng) -> Vec<Fault> {
     let mut allowed = setup.faults.clone();
+    allowed.retain(|it| *it != Fault::Disconnect || setup.has_disconnects && setup.model.is_none());
     // If snapshots are allowed, every run takes one, so that restarted members often load a
     // snapshot.
     let mut faults = Vec::from_iter(allowed.iter().copied().find(|it| *it == Fault::Snapshot));

@@ -105,6 +105,10 @@ enum FaultPhase {
 impl Run {
     fn execute(&mut self, plan: &[PlanStep], idle_time: Nanos) -> Result<(), Problem> {
         self.await_recovery()?;
+        if let first @ [_, ..] = &self.nodes.setup.first_messages[..] {
+            lock(&self.nodes.mailboxes)[0].unsent.extend(first.iter().cloned());
+            self.await_recovery()?;
+        }
         let (setup, history) = (Arc::clone(&self.nodes.setup), Arc::clone(&self.nodes.history));
         let mut reviser = Reviser::default();
         for step in plan {

@@ -55,6 +55,9 @@ pub(crate) struct Setup {
     pub(crate) faults: Vec<Fault>,
     pub(crate) idle_time: Nanos,
     pub(crate) term_length: i32,
+    /// What is executed before the first step of each plan.
+    pub(crate) first_messages: Vec<Vec<u8>>,
+    pub(crate) has_disconnects: bool,
     pub(crate) properties: Vec<(String, String)>,
 }
 

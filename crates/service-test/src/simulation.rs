@@ -58,6 +58,8 @@ impl<S: ClusteredService + 'static> Simulation<S> {
             faults: Fault::ALL.to_vec(),
             idle_time: Nanos::from_millis(100),
             term_length: 256 << 10,
+            first_messages: Vec::new(),
+            has_disconnects: false,
             properties: Vec::new(),
         };
         Self { setup, service_type: PhantomData }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use runtime::random::Rng;
-use typed::{Codec, Data, Events, Reports, Service, Typed};
+use typed::{Codec, Data, Events, QueryAnswerOf, QueryOf, Reports, Service, Typed};
 use wire::cluster::private_events::PrivateEvent;
 use wire::numbered::envelope::Envelope;
 
@@ -14,7 +14,9 @@ use crate::simulation::downcast;
 impl Simulation<()> {
     /// A simulation of a typed service. [`Simulation::commands`] is required.
     pub fn of<S: Service>() -> Simulation<Typed<S>> {
-        Simulation::new(Typed::default).exactly_once()
+        let mut simulation = Simulation::new(Typed::default).exactly_once();
+        simulation.setup.has_disconnects = typed::has_disconnects::<S>();
+        simulation
     }
 }
 
@@ -27,10 +29,29 @@ impl<S: Service> Simulation<Typed<S>> {
         self.messages(move |random| encoded(&next(random)))
     }
 
+    /// Executes these commands at the start of each run, in order and without faults. They make the
+    /// first state, such as the accounts between which the random commands pay.
+    pub fn first_commands(self, commands: impl IntoIterator<Item = S::Command>) -> Self {
+        self.first(commands.into_iter().map(|it| encoded(&it)))
+    }
+
+    /// Like [`Simulation::first_commands`], each with the principal that sends it.
+    pub fn first_commands_as<P: AsRef<str>>(
+        self,
+        commands: impl IntoIterator<Item = (P, S::Command)>,
+    ) -> Self {
+        self.first(commands.into_iter().map(encoded_as))
+    }
+
+    fn first(mut self, messages: impl Iterator<Item = Vec<u8>>) -> Self {
+        self.setup.first_messages.extend(messages);
+        self
+    }
+
     /// Like [`Simulation::query_messages`].
     pub fn queries(
         self,
-        mut next: impl FnMut(&mut Rng) -> S::Query + Clone + Send + Sync + 'static,
+        mut next: impl FnMut(&mut Rng) -> QueryOf<S> + Clone + Send + Sync + 'static,
     ) -> Self {
         self.query_messages(move |random| encoded(&next(random)))
     }
@@ -46,7 +67,7 @@ impl<S: Service> Simulation<Typed<S>> {
     /// Like [`Simulation::queries`]. `next` also returns the principal that sends the query.
     pub fn queries_as<P: AsRef<str>>(
         self,
-        mut next: impl FnMut(&mut Rng) -> (P, S::Query) + Clone + Send + Sync + 'static,
+        mut next: impl FnMut(&mut Rng) -> (P, QueryOf<S>) + Clone + Send + Sync + 'static,
     ) -> Self {
         self.query_messages(move |random| encoded_as(next(random)))
     }
@@ -64,7 +85,7 @@ impl<S: Service> Simulation<Typed<S>> {
     /// Like [`Simulation::revise_commands`], for queries.
     pub fn revise_queries(
         mut self,
-        revise: impl Fn(&S, &mut String, &mut S::Query) + Send + Sync + 'static,
+        revise: impl Fn(&S, &mut String, &mut QueryOf<S>) + Send + Sync + 'static,
     ) -> Self {
         self.setup.query_revision = Some(revision(revise));
         self
@@ -74,7 +95,7 @@ impl<S: Service> Simulation<Typed<S>> {
     /// run. Leaves out those that have other types, as before an upgrade.
     pub fn query_answers(
         mut self,
-        check: impl Fn(&str, S::Query, S::Answer) + Send + Sync + 'static,
+        check: impl Fn(&str, QueryOf<S>, QueryAnswerOf<S>) + Send + Sync + 'static,
     ) -> Self {
         self.setup.end_checks.push(Arc::new(move |_, history| {
             for it in history.log.iter().flat_map(|entry| &entry.queries) {
@@ -167,6 +188,27 @@ impl<S: Service> Simulation<Typed<S>> {
         self.setup.end_checks.push(Arc::new(move |service, history| {
             if let Some(state) = downcast::<Typed<S>>(service).state() {
                 check(state, typed::events_for(state, &principal, history.emitted()));
+            }
+        }));
+        self
+    }
+
+    /// Like [`Simulation::events_for`], with only those that a subscriber of this topic gets.
+    pub fn events_on(
+        mut self,
+        principal: &str,
+        topic: &str,
+        check: impl Fn(&S, Vec<S::Event>) + Send + Sync + 'static,
+    ) -> Self
+    where
+        S: Events,
+    {
+        let (principal, topic) = (principal.to_string(), topic.to_string());
+        self.setup.end_checks.push(Arc::new(move |service, history| {
+            let events = history.emitted().into_iter();
+            let events = events.filter(|it| PrivateEvent::topic_of(it) == topic.as_bytes());
+            if let Some(state) = downcast::<Typed<S>>(service).state() {
+                check(state, typed::events_for(state, &principal, events));
             }
         }));
         self

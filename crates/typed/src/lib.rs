@@ -17,24 +17,29 @@ mod testing;
 mod tests;
 
 // The derived code names `::coracle::typed`.
-#[cfg(test)]
 extern crate self as coracle;
-#[cfg(test)]
 use crate as typed;
 
 pub use codec::messages::decode_data;
 pub use codec::{
     Codec, DESCRIBE_TYPES, EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal, decode, encode_request,
 };
+pub use context::connection::ConnectionId;
 pub use context::options::Options;
+pub use context::timestamp::Timestamp;
 pub use context::{Context, Events, OnTimer, QueryContext, Reports, try_random_bytes};
 pub use data::Data;
+pub use data::digits::Digits;
 pub use runner::{Typed, outbox_of, running};
 pub use service::Service;
+pub use service::declared::has_disconnects;
+pub use service::question::{QueryAnswerOf, QueryOf, Question, WithAnswer};
+pub use service::topic::Topic;
 pub use service::versions::Previous;
-pub use state::digits::Digits;
+pub use state::connections::{Disconnect, DisconnectCause, Disconnects, OnDisconnect};
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};
+pub use state::json_rows::{Rows, decode_row};
 pub use state::lookahead::Lookahead;
 pub use state::table::{HashRows, HashTable, Table};
 pub use state::timers::Timers;

@@ -7,18 +7,22 @@ use cluster_service::testing::TestCluster;
 use cluster_service::{ClusteredService as _, FeedPlace, Query, query};
 use wire::cluster::private_events::{PrivateEvent, Reader};
 use wire::cluster::rules::{FORMAT, Limit, SECRET_PARTS, Signal};
+use wire::numbered::attachment::Attachment;
 use wire::numbered::envelope::is_gateway;
 use wire::numbered::reports::{Acknowledgement, ReportHeader};
 use wire::numbered::{AnswerHeader, Marked, OpenEpoch, RequestHeader};
 
 use crate::codec::messages::decode_data;
 use crate::codec::{Codec, Refusal, encode_request};
+use crate::context::connection::ConnectionId;
 use crate::context::{Events, Reports};
 use crate::data::Data;
 use crate::runner::choices::is_user;
 use crate::runner::{Typed, outbox_of};
 use crate::service::Service;
 use crate::service::declared::Declared;
+use crate::service::question::{QueryAnswerOf, QueryOf};
+use crate::state::json_rows::{JsonRows, Rows, decode_row};
 
 const SESSION: i64 = 1;
 
@@ -27,20 +31,23 @@ const SESSION: i64 = 1;
 /// survive its encoding.
 pub struct TestService<S> {
     cluster: TestCluster<Typed<S>>,
-    number: i64,
+    /// For each connection, the number of its last command. Its client and epoch count from 1.
+    numbers: Vec<i64>,
+    connection: ConnectionId,
     /// How many events [`TestService::events`] has taken.
     taken_count: u64,
 }
 
 impl<S: Service> Default for TestService<S> {
     fn default() -> Self {
-        let mut this = Self { cluster: TestCluster::new(program()), number: 0, taken_count: 0 };
+        let (cluster, connection) = (TestCluster::new(program()), ConnectionId(1, 0));
+        let mut this = Self { cluster, numbers: Vec::new(), connection, taken_count: 0 };
         this.signal(Signal::Format(FORMAT));
         this.signal(Signal::BeginWith(S::RULES, Declared::of::<S>().choices()));
         this.log_constants();
         (0..SECRET_PARTS as u64).for_each(|part| this.signal(Signal::Secret(part)));
         this.cluster.open(SESSION);
-        this.cluster.message(SESSION, &OpenEpoch { client: 1, current: 0 }.encode());
+        this.connect();
         this
     }
 }
@@ -53,6 +60,39 @@ impl<S: Service> TestService<S> {
         self
     }
 
+    /// Opens another connection, and sends all later commands in it.
+    pub fn connect(&mut self) -> ConnectionId {
+        self.numbers.push(0);
+        let client = self.numbers.len() as i64;
+        self.cluster.message(SESSION, &OpenEpoch { client, current: 0 }.encode());
+        self.connection = ConnectionId(client, 0);
+        self.connection
+    }
+
+    /// Sends all later commands in an earlier connection.
+    pub const fn set_connection(&mut self, connection: ConnectionId) -> &mut Self {
+        self.connection = connection;
+        self
+    }
+
+    /// Closes a connection, so that the service gets [`on_disconnect`](crate::OnDisconnect). If it
+    /// was the one in use, later commands are sent in a new one.
+    pub fn disconnect(&mut self, connection @ ConnectionId(epoch, _): ConnectionId) {
+        self.cluster.message(SESSION, &Attachment { client: epoch, epoch, session: None }.encode());
+        assert_eq!(self.cluster.failure, None);
+        if connection == self.connection {
+            self.connect();
+        }
+    }
+
+    /// Executes a command as the offer of the service with this id. Panics if it is refused.
+    pub fn offer(&mut self, service_id: i32, command: &S::Command) {
+        self.cluster.service.as_managed().into_iter().for_each(|it| it.expect_offer(service_id));
+        self.cluster.offered.push(encoded(command));
+        self.cluster.deliver_offered();
+        assert_eq!(self.cluster.service.as_managed().and_then(|it| it.take_warning()), None);
+    }
+
     /// Executes a command.
     pub fn execute(&mut self, command: &S::Command) -> S::Answer {
         decoded(&self.request(&encoded(command)))
@@ -60,16 +100,17 @@ impl<S: Service> TestService<S> {
 
     /// Sends the bytes of a command, such as JSON, and returns those of the answer.
     pub fn request(&mut self, bytes: &[u8]) -> Vec<u8> {
-        let header =
-            RequestHeader { client: 1, number: self.number + 1, acknowledged: self.number };
-        self.number += 1;
-        self.cluster.message(SESSION, &[&Marked { epoch: 1, header }.encode(), bytes].concat());
+        let ConnectionId(epoch, _) = self.connection;
+        let number = &mut self.numbers[epoch as usize - 1];
+        *number += 1;
+        let header = RequestHeader { client: epoch, number: *number, acknowledged: *number - 1 };
+        self.cluster.message(SESSION, &[&Marked { epoch, header }.encode(), bytes].concat());
         let (_, answer) = self.cluster.sent.pop().expect("the service runs");
         Marked::<AnswerHeader>::decode(&answer).expect("each command is answered").1.to_vec()
     }
 
     /// Answers a query.
-    pub fn query(&self, query: &S::Query) -> S::Answer {
+    pub fn query(&self, query: &QueryOf<S>) -> QueryAnswerOf<S> {
         let (TestCluster { service, time, events, principal, .. }, bytes) =
             (&self.cluster, encoded(query));
         let place = FeedPlace::after(self.taken_count + events.len() as u64);
@@ -134,6 +175,31 @@ impl<S: Service> TestService<S> {
         events_for(self.state(), principal, self.cluster.events.iter().map(|it| &it[..]))
     }
 
+    /// Of the events that [`TestService::events`] has not taken, those that a subscriber of this
+    /// topic gets, if it has the [principal](Self::set_principal) of the present calls.
+    #[must_use]
+    pub fn events_on(&self, topic: &str) -> Vec<S::Event>
+    where
+        S: Events,
+    {
+        let events = self.cluster.events.iter().map(|it| &it[..]);
+        let events = events.filter(|it| PrivateEvent::topic_of(it) == topic.as_bytes());
+        events_for(self.state(), &self.cluster.principal, events)
+    }
+
+    /// The rows with which such a subscriber begins; `None` if it may not have them.
+    #[must_use]
+    pub fn copy_topic<K: Data, V: Data>(&self, topic: &str) -> Option<Vec<(K, V)>> {
+        let mut lines = Vec::new();
+        let mut rows = Rows { json: JsonRows::new(topic, &mut lines), result: Ok(()) };
+        self.state().copy_topic(&self.cluster.principal, topic, &mut rows).then_some(())?;
+        assert_eq!(rows.result, Ok(()));
+        let rows = lines.split_inclusive(|it| *it == b'\n').map(decode_row);
+        Some(
+            rows.map(|it| it.unwrap_or_else(|cause| panic!("a row of {topic}: {cause}"))).collect(),
+        )
+    }
+
     /// The state.
     #[must_use]
     pub fn state(&self) -> &S {
@@ -188,7 +254,8 @@ impl<S: Service> TestService<S> {
         cluster.events = std::mem::take(&mut old.events);
         cluster.principal = std::mem::take(&mut old.principal);
         cluster.open(SESSION);
-        TestService { cluster, number: self.number, taken_count: self.taken_count }
+        let (numbers, Self { connection, taken_count, .. }) = (self.numbers.clone(), self);
+        TestService { cluster, numbers, connection: *connection, taken_count: *taken_count }
     }
 
     fn release_state(&mut self) -> ReleaseState {
@@ -228,7 +295,7 @@ pub fn events_for<'a, S: Service + Events>(
     let reader = if sees_all { Reader::All } else { Reader::Named(principal.into()) };
     let is_admitted = S::ADMITS_USERS || !is_user(principal.as_bytes());
     let events = events.into_iter().filter(|_| is_admitted && state.may_read_feed(principal));
-    events.filter_map(|event| reader.view(event)).map(decoded).collect()
+    events.filter_map(|event| reader.view(event, None)).map(|it| decoded(it[1])).collect()
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {

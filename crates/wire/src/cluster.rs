@@ -55,6 +55,7 @@ pub mod snapshot;
 pub mod snapshot_join;
 pub mod state_hash;
 pub mod tables;
+pub mod topics;
 pub mod transfer;
 
 use crate::bytes::SemanticVersion;

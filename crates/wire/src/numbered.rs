@@ -31,6 +31,7 @@
 pub mod answers;
 pub mod attachment;
 pub mod batch;
+pub mod connections;
 pub mod envelope;
 pub mod reports;
 pub mod window;

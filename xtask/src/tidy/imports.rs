@@ -15,7 +15,7 @@ struct Crate {
 /// The lowest crates. Tests of all crates above layer 2 may use them.
 const LOWEST: [&str; 3] = ["wire", "memory", "runtime"];
 /// The crates of layers 0 to 6 except `os`, and the client and the monitor that users run.
-const SIMULATED: [&str; 20] = [
+const SIMULATED: [&str; 21] = [
     "security",
     "wire",
     "memory",
@@ -36,6 +36,7 @@ const SIMULATED: [&str; 20] = [
     "connection",
     "host",
     "coracle",
+    "exchange",
 ];
 /// What programs on the operating system may import: the crates of layers 0 to 7 that the library
 /// for users is made of, then that library.
@@ -64,7 +65,7 @@ const PRODUCT: [&str; 21] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 37] = [
+const CRATES: [Crate; 38] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -134,14 +135,19 @@ const CRATES: [Crate; 37] = [
         layer: 8,
         imports: &["wire", "memory", "runtime", "sim", "client", "driver", "archive"],
     },
+    Crate { name: "exchange", layer: 8, imports: &["coracle"] },
     Crate { name: "simulation", layer: 8, imports: &SIMULATED },
     Crate { name: "model", layer: 8, imports: &["wire", "consensus"] },
     Crate { name: "interop", layer: 8, imports: &product_and::<22>(&["sim"]) },
     Crate { name: "new-project", layer: 8, imports: &["coracle"] },
     Crate { name: "examples", layer: 8, imports: &["coracle", "order-book"] },
     Crate { name: "compatibility", layer: 8, imports: &PRODUCT },
-    Crate { name: "bench", layer: 8, imports: &PRODUCT },
-    Crate { name: "cli", layer: 8, imports: &product_and::<24>(&["order-book", "bench", "s3"]) },
+    Crate { name: "bench", layer: 8, imports: &product_and::<23>(&["order-book", "exchange"]) },
+    Crate {
+        name: "cli",
+        layer: 8,
+        imports: &product_and::<25>(&["order-book", "exchange", "bench", "s3"]),
+    },
     Crate { name: "c", layer: 8, imports: &["connection"] },
     Crate { name: "python", layer: 8, imports: &["os", "connection"] },
     Crate { name: "chaos", layer: 8, imports: &product_and::<22>(&["order-book"]) },

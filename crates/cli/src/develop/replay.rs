@@ -21,6 +21,7 @@ const RECORDS_SHOWN: usize = 10;
 
 #[derive(clap::Args)]
 #[command(group = clap::ArgGroup::new("build").required(true).args(["program", "service"]))]
+#[command(group = clap::ArgGroup::new("listing").args(["events", "watch"]))]
 pub(crate) struct Arguments {
     /// The directory of a node or a backup, its cluster directory, or its configuration file
     /// (.toml). The node may be running.
@@ -29,8 +30,8 @@ pub(crate) struct Arguments {
     /// Run the service of this program, whose main function calls coracle::run_service.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Run a service of `coracle node` instead: echo or order-book.
-    #[arg(long, value_name = "NAME", value_parser = ["echo", "order-book"])]
+    /// Run a service of `coracle node` instead: echo, order-book or exchange.
+    #[arg(long, value_name = "NAME", value_parser = ["echo", "order-book", "exchange"])]
     service: Option<String>,
     /// Also run the service of this program, and stop at the first event at which the two differ.
     #[arg(long, value_name = "FILE")]
@@ -60,6 +61,17 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "POSITION", num_args = 0..=1, default_missing_value = "0")]
     #[arg(conflicts_with = "compare")]
     events: Option<i64>,
+    /// With --events or --watch: print only the messages of this principal.
+    #[arg(long, value_name = "PRINCIPAL", requires = "listing")]
+    caller: Option<String>,
+    /// With --events or --watch: print only the events whose lines contain this text.
+    #[arg(long, value_name = "TEXT", requires = "listing", allow_hyphen_values = true)]
+    containing: Option<String>,
+    /// Print each change of one row of a typed service, with its caller and its command. KEY is
+    /// JSON, or a text without quotes.
+    #[arg(long, num_args = 2, value_names = ["TABLE", "KEY"], allow_negative_numbers = true)]
+    #[arg(action = clap::ArgAction::Set, conflicts_with_all = ["compare", "switch", "state"])]
+    watch: Vec<String>,
     /// Print all records of the state, not only the first ten.
     #[arg(long, conflicts_with = "compare")]
     state: bool,
@@ -85,6 +97,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             compare::run(&source, &[build, Build::Program(other.clone())], !arguments.outputs_only)
         }
         None if arguments.switch => release::run(&source, build),
+        None if !arguments.watch.is_empty() => watch(&source, build, arguments),
         None => show(&source, build, arguments),
     }
 }
@@ -105,14 +118,18 @@ fn show(source: &Source, build: Build, arguments: &Arguments) -> Result<(), Fail
         if pass.position() >= first_printed {
             let events = pass.explain(0)?;
             let printed = events.iter().filter(|event| event.position >= first_printed);
-            output::print(format_args!("{}", printed.map(event_lines).collect::<String>()))?;
+            output::print(format_args!(
+                "{}",
+                selected(printed.flat_map(calls), arguments, event_lines)
+            ))?;
         }
     }
     // Most logs end with a marker and a fingerprint.
     let events = pass.explain(0)?;
     let last = events.iter().rfind(|it| has_failed || it.event.is_some()).or_else(|| events.last());
     if let Some(last) = last.filter(|last| last.position < first_printed) {
-        output::print(format_args!("last event:\n{}", event_lines(last)))?;
+        let lines: String = calls(last).iter().map(event_lines).collect();
+        output::print(format_args!("last event:\n{lines}"))?;
     }
     if has_failed {
         output::print(format_args!("the service has failed at this event\n"))?;
@@ -128,6 +145,57 @@ fn show(source: &Source, build: Build, arguments: &Arguments) -> Result<(), Fail
         text += "  and more records: --state prints all\n";
     }
     output::print(format_args!("{text}"))
+}
+
+/// Runs one build, and prints the changes of one row.
+fn watch(source: &Source, build: Build, arguments: &Arguments) -> Result<(), Failure> {
+    let (builds, row) = ([build], printable(&arguments.watch.join(" ")));
+    let mut pass = Pass::begin(source, &builds)?;
+    let value = printable(&pass.watch(&arguments.watch)?);
+    output::print(format_args!("{:>10}  {row}: {value}\n", pass.position()))?;
+    let lines = |call: &EventText| match &call.change {
+        Some([old, new]) => {
+            format!(
+                "{}{:12}{row}: {} -> {}\n",
+                event_line(call),
+                "",
+                printable(old),
+                printable(new)
+            )
+        }
+        None => String::new(),
+    };
+    while let Some(batches) = pass.next_batch(u64::MAX)? {
+        let events = pass.explain(0)?;
+        output::print(format_args!(
+            "{}",
+            selected(events.iter().flat_map(calls), arguments, lines)
+        ))?;
+        if batches[0].has_failed {
+            let position = events.last().map_or(0, |it| it.position);
+            output::print(format_args!("the service has failed at position {position}\n"))?;
+            return Err(NegativeResult.into());
+        }
+    }
+    output::print(format_args!("{:>10}  the end of the replay\n", pass.position()))
+}
+
+/// Each command of a batch by itself, or else the event.
+fn calls(event: &EventText) -> &[EventText] {
+    if event.calls.is_empty() { std::slice::from_ref(event) } else { &event.calls }
+}
+
+/// The lines of the events that the filters let through.
+fn selected<'a>(
+    events: impl Iterator<Item = &'a EventText>,
+    Arguments { caller, containing, .. }: &Arguments,
+    lines: impl Fn(&EventText) -> String,
+) -> String {
+    let events = events.filter(|event| caller.as_ref().is_none_or(|it| *it == event.caller));
+    events
+        .map(lines)
+        .filter(|text| containing.as_ref().is_none_or(|it| text.contains(it)))
+        .collect()
 }
 
 /// A line with position, time and event, and a line for each output.

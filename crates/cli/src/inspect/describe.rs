@@ -278,7 +278,11 @@ fn counters(consensus: &ConsensusStatus) -> String {
         consensus.commit_position,
         consensus.election_count,
         consensus.snapshot_count,
-        consensus.error_count,
+        consensus
+            .services
+            .iter()
+            .map(|it| it.error_count)
+            .fold(consensus.error_count, i64::saturating_add),
         consensus.timed_out_client_count,
     )
 }

@@ -4,9 +4,11 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster_client::query_with_topics;
 use connection::block_on;
 use coracle::{ClusterConnection, FeedEvent, FeedPlace};
 use serde_json::Value;
+use wire::cluster::topics::{TOPIC_RULE, TopicFilter};
 
 use crate::Failure;
 use crate::terminal::connection_flags::ConnectionFlags;
@@ -22,11 +24,16 @@ pub(crate) struct Arguments {
     /// Go on with new events until SIGINT or SIGTERM.
     #[arg(long, short)]
     follow: bool,
+    /// Print only the events of these topics.
+    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
+    topics: Vec<String>,
 }
 
 pub(crate) fn run(
-    Arguments { cluster, after: mut place, follow }: Arguments,
+    Arguments { cluster, after: mut place, follow, topics }: Arguments,
 ) -> Result<(), Failure> {
+    let invalid = || format!("--topics {}: {TOPIC_RULE}", topics.join(","));
+    let topics = TopicFilter::new(&topics).ok_or_else(invalid)?;
     let stop = os::signal::termination()?;
     let options = cluster.options("feed")?.read_only(true);
     let connection = ClusterConnection::connect_with(&cluster.members, options)?;
@@ -34,14 +41,16 @@ pub(crate) fn run(
     connection.with_timeout(Duration::from_secs(5)).read_feed(&mut end)?;
     // Acquire: pairs with the store of the signal handler.
     while !stop.load(Ordering::Acquire) {
-        let next = match follow {
-            true => block_on(
-                std::pin::pin!(connection.read_feed_async(&mut place)),
-                Duration::from_secs(1),
-            ),
-            false => Some(connection.read_feed(&mut place)),
+        let query = query_with_topics(place);
+        let answer = match follow {
+            true => {
+                block_on(std::pin::pin!(connection.query_async(&query)), Duration::from_secs(1))
+            }
+            false => Some(connection.query(&query)),
         };
-        let lines: String = next.transpose()?.iter().flatten().map(line).collect();
+        let events = answer.transpose()?.map(|it| place.advance(&it)).transpose()?;
+        let events = events.iter().flatten().filter(|it| topics.admits(it.topic.as_bytes()));
+        let lines: String = events.map(line).collect();
         output::print(format_args!("{lines}"))?;
         if !follow && place.number() >= end.number() {
             break;
@@ -51,8 +60,11 @@ pub(crate) fn run(
 }
 
 /// JSON is passed on as it is, so that no number loses digits.
-fn line(FeedEvent { number, place, time, payload, .. }: &FeedEvent) -> String {
+fn line(FeedEvent { number, place, time, topic, payload, .. }: &FeedEvent) -> String {
     let mut line = format!(r#"{{"number":{number},"place":"{place}","time":{time},"#);
+    if !topic.is_empty() {
+        let _ = write!(line, r#""topic":{},"#, Value::from(&topic[..]));
+    }
     let _ = match str::from_utf8(payload) {
         Ok(text) if text.parse::<Value>().is_ok() => {
             write!(line, r#""event":{text}"#)

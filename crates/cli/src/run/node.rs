@@ -93,7 +93,8 @@ pub(crate) fn service(name: &str) -> Result<Box<dyn ClusteredService>, Failure> 
     match name {
         "" | "echo" => Ok(Box::new(EchoService::default())),
         "order-book" => Ok(Box::new(OrderBookService::default())),
-        _ => Err(format!("service={name}: expected echo, order-book or none").into()),
+        "exchange" => Ok(Box::<coracle::typed::Typed<exchange::Exchange>>::default()),
+        _ => Err(format!("service={name}: expected echo, order-book, exchange or none").into()),
     }
 }
 
@@ -150,7 +151,7 @@ mod tests {
         assert!(CommandLine::try_parse_from(["node", "--hosts=a", "--members=x"]).is_err());
         assert!(CommandLine::try_parse_from(["node", "--directory", ""]).is_err());
         let error = service("book").err().unwrap().to_string();
-        assert_eq!(error, "service=book: expected echo, order-book or none");
+        assert_eq!(error, "service=book: expected echo, order-book, exchange or none");
         assert!(service("order-book").is_ok());
         let error = configure(&parse(&["--config=b.toml", "A.TOML"])).unwrap_err().to_string();
         assert_eq!(error, "A.TOML and b.toml: expected only one configuration file");

@@ -2,11 +2,12 @@
 //! The nodes are child processes. docs/reference/demo.md describes the demo.
 //!
 //! ```text
-//! this process: orders -> pacer -> exactly-once client -> own driver ==UDP==> leader
-//!               oracle <- answers <----------------------------------------/
-//!               script, view <- counters in the drivers' directories <- node 0, 1, 2
+//! this process: orders -> pacer -> trader ==UDP==> leader
+//!               oracle <- answers, and market data from a follower
+//!               script, view <- counters and queries <- node 0, 1, 2
 //! ```
 
+mod clients;
 mod directories;
 mod nodes;
 mod oracle;

@@ -1,7 +1,10 @@
 //! [`OpenQuery`]: a query without a result, and when it is repeated or given up.
 
 use runtime::Nanos;
+use wire::cluster::feed::{FeedRead, MAGIC};
 use wire::cluster::query::load::FATAL;
+use wire::cluster::topics::TopicsRead;
+use wire::message::Message as _;
 
 use super::member::Member;
 use super::{QueryFailure, QueryOptions, describe};
@@ -23,8 +26,16 @@ pub(super) fn attempt_timeout(options: &QueryOptions, rounds: u32, longest_wait:
     Nanos(own.max(longest_wait.0 / 3).min(doubled(TIMEOUT_DOUBLINGS_MAX)))
 }
 
+/// Whether a query keeps a subscription alive.
+pub(super) fn is_renewal(query: &[u8]) -> bool {
+    let read = FeedRead::decode(query).ok().filter(|it| it.magic == MAGIC);
+    let details = read.and_then(|it| TopicsRead::decode(query.get(it.encoded_length()..)?).ok());
+    details.is_some_and(|it| it.subscription_id > 0)
+}
+
 pub(super) struct OpenQuery {
     pub(super) payload: Vec<u8>,
+    pub(super) is_renewal: bool,
     pub(super) submitted_at: Nanos,
     pub(super) attempts: u32,
     pub(super) state: Attempt,

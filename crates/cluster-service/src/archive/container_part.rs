@@ -104,7 +104,9 @@ pub(crate) fn read(
     message: &[u8],
 ) -> Result<LoadProgress, String> {
     if progress == LoadProgress::ServiceState {
-        if !host.pieces.takes(message) {
+        if host.is_added {
+            return Ok(progress);
+        } else if !host.pieces.takes(message) {
             host.on_snapshot(message);
         } else if let Some(whole) = host.pieces.add(message)? {
             host.on_snapshot(&whole);
@@ -124,7 +126,9 @@ pub(crate) fn read(
         (LoadProgress::Sessions, Some(SnapshotRecord::SnapshotMarker(marker)))
             if marker.mark == SnapshotMark::End =>
         {
-            if host.files.needs_unknown_file {
+            if host.is_added {
+                host.begin_as_added()?;
+            } else if host.files.needs_unknown_file {
                 return Err("it needs files of a kind that only a later version knows".to_string());
             }
             let whole = host.tail.open.is_whole().then_some(LoadProgress::ServiceState);
@@ -142,9 +146,11 @@ pub(crate) fn read(
             Ok(progress)
         }
         (LoadProgress::Sessions, None) => {
-            FeedTail::decode(message).into_iter().for_each(|record| host.tail.restore(record));
+            if !host.is_added {
+                FeedTail::decode(message).into_iter().for_each(|record| host.tail.restore(record));
+                host.files.read(message);
+            }
             host.restore_timeline(message);
-            host.files.read(message);
             if let Ok(record) = SnapshotFingerprint::decode(message) {
                 host.on_snapshot_fingerprint(record)?;
             }

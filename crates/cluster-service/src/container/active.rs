@@ -214,10 +214,12 @@ impl Active {
         if !self.feed.is_used(&cycle.host.tail) {
             return Work::NONE;
         }
+        let network = &*cycle.ports.network;
         let (mut cycle, files) = cycle.split();
-        self.feed.do_work(&mut cycle, files, now, &mut |answer| {
+        let sent = self.feed.broadcast(&mut cycle, network, now.mono);
+        sent.and(self.feed.do_work(&mut cycle, files, now, &mut |answer| {
             self.queries.as_mut().is_some_and(|link| link.send(answer))
-        })
+        }))
     }
 
     #[inline]

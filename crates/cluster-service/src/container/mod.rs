@@ -418,6 +418,7 @@ impl Container {
             return Ok((Stage::Recovering { search_at: at }, Work::NONE.due(at)));
         };
         self.commit = Some(commit.clone());
+        self.host.is_added = state.is_added;
         let event = &mut self.host.event;
         event.time = state.timestamp;
         event.position = Position(state.log_position);

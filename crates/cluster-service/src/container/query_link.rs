@@ -19,6 +19,8 @@ use wire::cluster::query::{
     AnswerStatus, QueryDetails, ServiceAnswer, ServiceQuery, answer_stream, encode_into,
     query_stream,
 };
+use wire::cluster::rules::DEFAULTS_FORMAT;
+use wire::cluster::topics::{TOPIC_RULE, TopicFilter, TopicsRead};
 use wire::message::Message as _;
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::envelope::{Envelope, is_gateway, is_member};
@@ -26,7 +28,8 @@ use wire::position::{Position, StreamId};
 
 use crate::config::Config;
 use crate::container::query_load::QueryLoad;
-use crate::feed::reads::{Consumer, Reads};
+use crate::feed::pager::Consumer;
+use crate::feed::reads::Reads;
 use crate::host::Host;
 use crate::interface::cluster::Event;
 use crate::interface::query::{Query, QueryError};
@@ -302,15 +305,14 @@ fn route<'a>(
         (Some(principal), Some(FeedMessage::FeedRead(read))) if read.magic == MAGIC => {
             let is_for_gateway =
                 envelope.key == FOR_GATEWAY && is_gateway(request.encoded_principal);
-            let consumer = admit(host, read.start, principal, (is_operator, is_for_gateway));
-            match consumer.map(|consumer| reads.add(request, (read, consumer), now)) {
-                None => {
-                    (AnswerStatus::Refused, "the service does not let this principal read its feed")
-                }
-                Some(true) => return Route::Later,
-                Some(false) => {
-                    (AnswerStatus::Unavailable, "too many reads of the feed are waiting")
-                }
+            let rest = envelope.payload.get(read.encoded_length()..).unwrap_or_default();
+            let details = TopicsRead::decode(rest).ok();
+            match admit(host, (read.start, details), principal, (is_operator, is_for_gateway)) {
+                Err(reason) => (AnswerStatus::Refused, reason),
+                Ok(consumer) => match reads.add(request, (read, details, consumer), now) {
+                    true => return Route::Later,
+                    false => (AnswerStatus::Unavailable, "too many reads of the feed are waiting"),
+                },
             }
         }
         _ if request.read_position < 0 => {
@@ -319,9 +321,11 @@ fn route<'a>(
         (Some(principal), Some(FeedMessage::ServiceTraits(it))) if it.magic == MAGIC => {
             let (is_typed, is_gateway) = (host.managed().is_some(), is_gateway(principal));
             let accepts_callers = host.agrees(|it| it.accepts_callers());
+            let knows_sockets = host.managed().is_some_and(|it| it.format() >= DEFAULTS_FORMAT);
             // Differs from the query, which an earlier container may have passed to an echo.
+            let magic = !MAGIC;
             encode_into(
-                &ServiceTraits { magic: !MAGIC, is_typed, accepts_callers, is_gateway },
+                &ServiceTraits { magic, is_typed, accepts_callers, is_gateway, knows_sockets },
                 answer,
             );
             return Route::Container(AnswerStatus::Answered);
@@ -335,15 +339,23 @@ fn route<'a>(
     Route::Container(status)
 }
 
-/// Decides what a principal sees of the feed; `None` if it may not make this read.
+/// Decides what a principal sees of the feed, or why it may not make this read.
 fn admit(
     host: &mut Host,
-    start: Start,
+    (start, details): (Start, Option<TopicsRead<'_>>),
     principal: &[u8],
     (is_operator, is_for_gateway): (bool, bool),
-) -> Option<Consumer> {
+) -> Result<Consumer, &'static str> {
+    let forbidden = "the service does not let this principal read its feed";
     if !is_member(principal) && !host.agrees(|it| it.may_read_feed(principal)) {
-        return None;
+        return Err(forbidden);
+    }
+    let topics = details.map(|it| TopicFilter::decode(it.topics).ok_or(TOPIC_RULE)).transpose()?;
+    let names = topics.as_ref().map_or(&[][..], TopicFilter::names);
+    if details.is_some_and(|it| it.needs_public)
+        && !host.typed_agrees(|service| names.iter().all(|it| service.is_public_topic(it)))
+    {
+        return Err("multicast carries only public topics: see Service::is_public_topic");
     }
     // A gateway could name each reader, and an operator could read the log.
     let sees_all = is_gateway(principal)
@@ -355,7 +367,8 @@ fn admit(
         () => Reader::Named(principal.to_vec()),
     };
     // Only a member of an earlier build has a reason for another start.
-    (sees_all || !matches!(start, Start::Unknown(_))).then_some(Consumer { reader, sees_all })
+    let is_allowed = sees_all || !matches!(start, Start::Unknown(_));
+    is_allowed.then_some(Consumer { reader, sees_all, topics }).ok_or(forbidden)
 }
 
 /// Calls the service. Afterwards `answer` contains the answer, or the reason why there is none.

@@ -2,16 +2,23 @@
 //!
 //! ```text
 //! service --emit--> tail --complete chunks--> keeper <--lacking files-- fetcher <-- other members
-//!                     \_______ reads ________/
+//!                 /   \_ reads, subscriptions _/
+//!           multicast
 //! ```
 
 mod fetcher;
 pub(crate) mod files;
+mod look_up;
+mod multicast;
+pub(crate) mod pager;
 pub(crate) mod reads;
+mod subscriptions;
 
+use runtime::network::Network;
 use runtime::point::is_bug_injected;
 use runtime::snapshot_files::{Retention, Summary};
 use runtime::{Nanos, Now, Work};
+use wire::cluster::Role;
 use wire::cluster::feed::{FeedSources, encoded};
 use wire::cluster::files::FileReport;
 use wire::cluster::query::ServiceAnswer;
@@ -23,6 +30,7 @@ use crate::link::cycle::Cycle;
 use crate::link::sources::Sources;
 use fetcher::Fetcher;
 use files::FeedFiles;
+use multicast::Multicast;
 use reads::Reads;
 
 const REVIEW_INTERVAL: Nanos = Nanos::from_millis(500);
@@ -37,6 +45,8 @@ const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Feed {
     pub(crate) reads: Reads,
     fetcher: Option<Box<Fetcher>>,
+    /// `None` unless this member sends to a group now.
+    multicast: Option<Box<Multicast>>,
     /// Whether the module has last been told that files are lacking.
     is_reported_incomplete: bool,
     /// `None` before the first pass.
@@ -90,6 +100,29 @@ impl Feed {
     #[inline]
     pub(crate) fn is_used(&self, tail: &Tail) -> bool {
         tail.newest() > 0 || !self.reads.is_empty() || self.next_review.is_none()
+    }
+
+    /// Precedes [`Feed::do_work`], which gives complete chunks to the keeper.
+    #[inline]
+    pub(crate) fn broadcast(
+        &mut self,
+        cycle: &mut Cycle<'_>,
+        network: &dyn Network,
+        now: Nanos,
+    ) -> Work {
+        let (host, group) = (&mut *cycle.host, cycle.config.feed_multicast.as_ref());
+        let group = group.filter(|_| host.event.role == Role::Leader && host.has_joined_live);
+        let Some((group, rules)) = group.and_then(|it| Some((it, host.managed()?.rules()))) else {
+            self.multicast = None;
+            return Work::NONE;
+        };
+        let multicast = self.multicast.get_or_insert_with(|| Multicast::new(&host.tail).into());
+        multicast.open(now, || {
+            let socket = group.open_sender(network, cycle.config.feed_multicast_ttl);
+            let log = |it: &_| cycle.pending_errors.push(format!("multicast to {group}: {it}"));
+            socket.inspect_err(log).ok()
+        });
+        multicast.send(&host.tail, rules.cast_signed(), now)
     }
 
     pub(crate) fn do_work(

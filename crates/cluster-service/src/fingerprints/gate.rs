@@ -45,6 +45,7 @@ pub struct Gate {
     /// These two are kept for the consensus module, which reads no markers.
     keep_snapshots: i32,
     waited_s: i32,
+    service_count: i32,
     /// The build for which the gate is open; 0 for none.
     released_build: i64,
     /// The build that may have answered commands before the last marker which are not confirmed.
@@ -272,6 +273,7 @@ impl Gate {
         (self.marker, self.has_hash) = (Some((position, state)), state.hash.is_some());
         self.precedes_shutdown = marker.precedes_shutdown;
         (self.keep_snapshots, self.waited_s) = (marker.keep_snapshots, marker.waited_s);
+        self.service_count = marker.service_count;
         self.refuted
             .filter(|_| marker.holds && self.answered_by == self.receipt_build)
             .map_or(Ok(()), Err)
@@ -349,6 +351,7 @@ impl Gate {
             revision: revision_of(self.format),
             keep_snapshots: self.keep_snapshots,
             waited_s: self.waited_s,
+            service_count: self.service_count,
         })
     }
 
@@ -357,6 +360,7 @@ impl Gate {
         (self.format, self.released_build) = (record.format, record.released_build);
         self.last_build = record.released_build;
         (self.keep_snapshots, self.waited_s) = (record.keep_snapshots, record.waited_s);
+        self.service_count = record.service_count;
     }
 
     /// The own build.

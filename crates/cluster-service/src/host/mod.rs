@@ -4,6 +4,7 @@
 //! `log_reader` reads the log and passes the events to the host. The host uses the driver only to
 //! open the channels to clients.
 
+mod added;
 mod answers;
 mod calls;
 mod disk;
@@ -106,6 +107,8 @@ pub(crate) struct Host {
     /// [`Gate::needs_attention`], stored because each message asks for it.
     needs_attention: bool,
     pub(crate) has_snapshot: bool,
+    /// Set from the snapshot of another service until the log confirms that this one was added.
+    pub(crate) is_added: bool,
     /// Whether a fingerprint has had other rules. Only a snapshot records a release with a pause.
     pub(crate) has_passed_pause: bool,
     /// What the snapshot says about the state in it.
@@ -167,6 +170,7 @@ impl Host {
             gate: Gate::default(),
             needs_attention: false,
             has_snapshot: false,
+            is_added: false,
             has_passed_pause: false,
             loaded: None,
             last_build: None,
@@ -378,10 +382,12 @@ impl Host {
         self.event.time = header.timestamp;
         let id = ClusterSessionId(header.cluster_session_id);
         let session = (id.0 > 0).then_some(id);
-        if session.is_some() && !self.sessions.is_open(id) {
+        if session.is_none() {
+            return self.on_offer(id, payload);
+        } else if !self.sessions.is_open(id) {
             return;
         }
-        if self.batched_message.is_some() && session.is_some() {
+        if self.batched_message.is_some() {
             if let Some(batch) = Batch::decode(payload) {
                 return self.on_batch(session, batch);
             } else if is_question(payload) && !std::mem::replace(&mut self.wants_wide_window, true)
@@ -390,6 +396,16 @@ impl Host {
             }
         }
         self.deliver(session, payload);
+    }
+
+    /// The highest byte of `id` has the sign, and the id of the service that has offered it.
+    #[inline(never)]
+    fn on_offer(&mut self, id: ClusterSessionId, payload: &[u8]) {
+        let service_id = (id.0 >> 56 & 0x7F) as i32;
+        self.managed().into_iter().for_each(|it| it.expect_offer(service_id));
+        self.deliver(None, payload);
+        let warning = self.managed().and_then(|it| it.take_warning());
+        self.failures.errors.extend(warning);
     }
 
     /// Delivers each message as if it had come alone. Their positions count up to that of the

@@ -75,8 +75,11 @@ impl Host {
         record: SnapshotFingerprint,
     ) -> Result<(), String> {
         check_format(record.format, record.revision)?;
-        self.gate.restore(&record);
         self.loaded = Some(record);
+        if self.is_added {
+            return Ok(());
+        }
+        self.gate.restore(&record);
         let position = self.event.position.0;
         if let Some(service) = self.managed().filter(|_| record.is_of_shutdown) {
             service.on_shutdown_snapshot(position);
@@ -190,6 +193,7 @@ impl Host {
 
     fn on_marker(&mut self, marker: &Marker) -> Result<(), String> {
         check_format(marker.format, marker.revision)?;
+        self.confirm_addition(marker)?;
         if marker.format >= RUNNING_TIME_FORMAT.cast_signed() {
             self.timeline.begin_announcements(self.event.millis());
         }

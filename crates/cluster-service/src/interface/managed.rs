@@ -41,6 +41,10 @@ pub trait Managed {
     fn look_ahead(&mut self, sender: &[u8], position: i64, batch: &Batch<'_>) {
         let _ = (sender, position, batch);
     }
+    /// Precedes a message that the service with this id has offered.
+    fn expect_offer(&mut self, service_id: i32) {
+        let _ = service_id;
+    }
     /// For tests of a service: the panic of a handler reaches the caller.
     fn propagate_panics(&mut self) {}
     /// Where the service notes which handler it runs.
@@ -76,7 +80,7 @@ pub trait Managed {
     fn objection_to_release(&self) -> Option<String> {
         None
     }
-    /// What an operator should know about the rules in force, once.
+    /// What an operator should know about the rules in force or about an offer, once.
     fn take_warning(&mut self) -> Option<String> {
         None
     }
@@ -125,6 +129,16 @@ pub trait Managed {
     /// Whether this principal may also read the private events of others.
     fn shows_all_events(&self, principal: &[u8]) -> bool {
         let _ = principal;
+        false
+    }
+    /// For tools: the value of a row as JSON, or `no row`.
+    fn value_of_row(&self, table: &str, key: &str) -> Result<String, String> {
+        let _ = (table, key);
+        Err("only a typed service has rows".to_string())
+    }
+    /// Whether multicast may carry the events of this topic.
+    fn is_public_topic(&self, topic: &str) -> bool {
+        let _ = topic;
         false
     }
     /// Answers a query for the rows of tables, which changes no state; `None` for other queries.

@@ -61,6 +61,11 @@ impl Tail {
         self.sealed.get(self.released_chunk_count()).unwrap_or(&self.open)
     }
 
+    /// The oldest chunk here that has an event after this one, or else the open one.
+    pub(crate) fn chunk_after(&self, number: i64) -> &Chunk {
+        self.sealed.iter().find(|it| it.last.number > number).unwrap_or(&self.open)
+    }
+
     pub(crate) fn events(&self) -> impl Iterator<Item = &[u8]> {
         self.sealed.iter().chain([&self.open]).flat_map(Chunk::events)
     }

@@ -67,6 +67,8 @@ pub(crate) struct RecoveryState {
     pub(crate) timestamp: i64,
     /// Recording id of the service's snapshot; `None` if the service starts with an empty state.
     pub(crate) snapshot: Option<i64>,
+    /// Whether the snapshot has no part of this service. The recording is then that of service 0.
+    pub(crate) is_added: bool,
 }
 
 impl RecoveryState {
@@ -82,7 +84,7 @@ impl RecoveryState {
     }
 
     /// Decodes the key of a recovery counter. Returns `None` if the counter belongs to another
-    /// cluster, or if its key has snapshots, but none of this service.
+    /// cluster.
     ///
     /// Key: leadership term id `i64` at 0, log position `i64` at 8, time stamp `i64` at 16, cluster
     /// id `i32` at 24, number of services `i32` at 28, then for each service the recording id `i64`
@@ -92,16 +94,11 @@ impl RecoveryState {
             return None;
         }
         let leadership_term_id = key_field::<i64>(key, 0)?;
-        let snapshot = if leadership_term_id == -1 {
-            None
-        } else {
-            if !(0..key_field::<i32>(key, 28)?).contains(&service_id) {
-                return None;
-            }
-            Some(key_field::<i64>(key, 32 + 8 * usize::try_from(service_id).ok()?)?)
-        };
+        let is_added = leadership_term_id != -1 && service_id >= key_field::<i32>(key, 28)?;
+        let offset = 32 + 8 * usize::try_from(if is_added { 0 } else { service_id }).ok()?;
+        let snapshot = if leadership_term_id == -1 { None } else { Some(key_field(key, offset)?) };
         let (log_position, timestamp) = (key_field::<i64>(key, 8)?, key_field::<i64>(key, 16)?);
-        Some(Self { leadership_term_id, log_position, timestamp, snapshot })
+        Some(Self { leadership_term_id, log_position, timestamp, snapshot, is_added })
     }
 }
 
@@ -283,10 +280,12 @@ mod tests {
             log_position: 4_096,
             timestamp: 77,
             snapshot: Some(11),
+            is_added: false,
         };
         assert_eq!(state, expected);
         assert_eq!(RecoveryState::decode(&key, 4, 1), None, "another cluster");
-        assert_eq!(RecoveryState::decode(&key, 3, 2), None, "no such service");
+        let added = RecoveryState { snapshot: Some(10), is_added: true, ..expected };
+        assert_eq!(RecoveryState::decode(&key, 3, 2), Some(added));
         assert_eq!(RecoveryState::decode(&key[..40], 3, 1), None, "a key that is too short");
     }
 

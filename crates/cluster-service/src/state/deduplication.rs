@@ -47,7 +47,7 @@ use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch,
 pub use self::disk_keys::DiskKeys;
 pub use self::forecast::expect_batch;
 use self::forgetting::{OpenSessions, evict_if_full};
-pub use self::keys::{admitted_key_bytes, disk_keys, forget_key, key_wait};
+pub use self::keys::{admit_opened, admitted_key_bytes, disk_keys, forget_key, key_wait};
 use self::window::{EarlierEpoch, Shared, Window};
 use crate::interface::cluster::Cluster;
 
@@ -364,4 +364,10 @@ impl Deduplication {
     pub fn is_known(&self, client: i64) -> bool {
         self.plain.contains_key(&client) || self.marked.contains_key(&client)
     }
+}
+
+/// Whether this is the present epoch of a client that is remembered.
+#[must_use]
+pub fn is_current(deduplication: &Deduplication, client: i64, epoch: i64) -> bool {
+    deduplication.marked.get(&client).is_some_and(|window| window.epoch == epoch)
 }

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use runtime::files::Files;
 use runtime::tables::Folders;
 use wire::cluster::fingerprint::Fingerprint;
-use wire::cluster::ingress::SessionMessageHeader;
 use wire::cluster::ingress::payload_length_max;
 use wire::cluster::log::TimerEvent;
 use wire::cluster::query::encode_into;
@@ -59,10 +58,36 @@ pub struct ReplayedEvent {
     pub position: Position,
     /// Cluster time of the message.
     pub time: i64,
-    /// `None` if services do not receive this message, such as a request for a snapshot.
-    pub event: Option<LogEvent>,
     /// If the service failed or panicked, the last output is [`Output::Fail`].
     pub outputs: Vec<Output>,
+    /// One for each message of a batch, and one for any other event. None if services do not
+    /// receive this message, such as a request for a snapshot.
+    pub calls: Vec<ReplayedCall>,
+}
+
+/// One call of the service for a [`ReplayedEvent`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplayedCall {
+    /// Each message of a batch has a position of its own.
+    pub position: Position,
+    /// The argument of the call.
+    pub event: LogEvent,
+    /// The principal of the session that has sent a message; otherwise empty.
+    pub principal: Vec<u8>,
+    /// The index of its first output among those of the event.
+    pub first_output: usize,
+    /// The [watched](Replayer::watch) row before and after the call, if the call has changed it.
+    pub change: Option<[String; 2]>,
+}
+
+/// What the [`RecordedService`] shares with its replayer.
+#[derive(Default)]
+struct Record {
+    /// The event that it has handled last.
+    last: ReplayedEvent,
+    /// The table and the key of the watched row, and its last value.
+    watched: Option<([String; 2], String)>,
 }
 
 /// Runs a service as member 0 and as the leader. What the service sends goes nowhere.
@@ -71,8 +96,7 @@ pub struct ReplayedEvent {
 /// [`Replayer::start`], then [`Replayer::on_log`] for each message of the log.
 pub struct Replayer {
     host: Host,
-    /// The event that the [`RecordedService`] in the host has handled last.
-    last: Arc<Mutex<ReplayedEvent>>,
+    record: Arc<Mutex<Record>>,
     progress: LoadProgress,
     longest_message: usize,
 }
@@ -81,16 +105,16 @@ impl Replayer {
     /// Creates a replayer. Does not call the service yet.
     #[must_use]
     pub fn new(service: Box<dyn ClusteredService>, start: &ReplayStart) -> Self {
-        let last = Arc::default();
+        let record = Arc::default();
         let ReplayStart { service_id, app_version, .. } = *start;
         let config = Config { service_id, app_version, ..Config::default() };
         let mut host =
-            Host::new(Box::new(RecordedService { service, last: Arc::clone(&last) }), &config);
+            Host::new(Box::new(RecordedService { service, record: Arc::clone(&record) }), &config);
         host.event.position = start.position;
         host.event.time = start.time;
         host.event.leadership_term_id = start.leadership_term_id;
         let longest_message = payload_length_max(start.term_length);
-        Self { host, last, progress: LoadProgress::Start, longest_message }
+        Self { host, record, progress: LoadProgress::Start, longest_message }
     }
 
     /// Lets a typed service read the files of its snapshot, and write further ones.
@@ -175,18 +199,28 @@ impl Replayer {
         self.host.requests.drain(|_, _| true);
         self.host.tail.sealed.clear();
         self.host.failures.errors.clear();
-        let mut last = std::mem::take(&mut *lock(&self.last));
-        // A batch is one event here, with the outputs of all its messages.
-        if let Some(LogEvent::Message(_, bytes)) = &mut last.event
-            && let Some((_, payload)) = SessionMessageHeader::split(message)
-        {
-            payload.clone_into(bytes);
-        }
+        let mut last = std::mem::take(&mut lock(&self.record).last);
         let failure = self.host.take_failure();
         if !matches!(last.outputs.last(), Some(Output::Fail(_))) {
             last.outputs.extend(failure.map(Output::Fail));
         }
         Ok(ReplayedEvent { position, time: self.host.event.time, ..last })
+    }
+
+    /// From now on, notes each change of a row of a typed service. Returns its present value.
+    ///
+    /// # Errors
+    /// The service is not typed, or its newest rules are in force and have no such table or key.
+    pub fn watch(&mut self, table: &str, key: &str) -> Result<String, String> {
+        let service = self.host.managed().ok_or("only a typed service has rows to watch")?;
+        let value = match service.value_of_row(table, key) {
+            Err(cause) if [0, service.newest_rules()].contains(&service.rules()) => {
+                return Err(cause);
+            }
+            Ok(text) | Err(text) => text,
+        };
+        lock(&self.record).watched = Some(([table, key].map(str::to_string), value.clone()));
+        Ok(value)
     }
 
     /// Lets the service write a snapshot, and passes each message of it to `on_record`.
@@ -242,22 +276,38 @@ impl Replayer {
 }
 
 /// Ignores poisoning: the host reports a panic of the service.
-fn lock(last: &Mutex<ReplayedEvent>) -> MutexGuard<'_, ReplayedEvent> {
-    last.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
+    record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Passes calls on to the service, and stores each event with its outputs.
 struct RecordedService {
     service: Box<dyn ClusteredService>,
-    last: Arc<Mutex<ReplayedEvent>>,
+    record: Arc<Mutex<Record>>,
 }
 
 impl RecordedService {
     fn on_event(&mut self, cluster: &mut Cluster<'_>, event: LogEvent) {
-        let (service, last) = (&mut self.service, &mut *lock(&self.last));
+        let (service, Record { last, watched }) = (&mut self.service, &mut *lock(&self.record));
+        let principal = match event {
+            LogEvent::Message(Some(session), _) => cluster.principal(session).unwrap_or_default(),
+            _ => &[],
+        };
+        let (position, principal, first_output) =
+            (cluster.position(), principal.to_vec(), last.outputs.len());
         // Stored before the call, so that the event is known after a panic.
-        let event = last.event.insert(event);
-        last.outputs.extend(cluster.record(|it| event.deliver(&mut **service, it)).outputs);
+        let call = last.calls.push_mut(ReplayedCall {
+            position,
+            event,
+            principal,
+            first_output,
+            change: None,
+        });
+        last.outputs.extend(cluster.record(|it| call.event.deliver(&mut **service, it)).outputs);
+        if let Some((([table, key], value), service)) = watched.as_mut().zip(service.as_managed()) {
+            let (Ok(new) | Err(new)) = service.value_of_row(table, key);
+            call.change = (new != *value).then(|| [std::mem::replace(value, new.clone()), new]);
+        }
     }
 }
 

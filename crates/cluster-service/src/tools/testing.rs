@@ -21,11 +21,13 @@ use crate::snapshot::{PendingSnapshot, SnapshotWriter, Step};
 pub struct TestCluster<S> {
     /// The service under test.
     pub service: S,
-    /// Time of the next events, in milliseconds. Tests set it.
+    /// Time of the next events. Tests set it.
     pub time: i64,
+    /// The unit of that time and of deadlines; milliseconds by default.
+    pub time_unit: TimeUnit,
     /// Messages that the service sent to clients, oldest first.
     pub sent: Vec<(ClusterSessionId, Vec<u8>)>,
-    /// Deadlines in milliseconds of the timers that are set, by timer id. See
+    /// Deadlines of the timers that are set, by timer id. See
     /// [`TestCluster::fire_timers`].
     pub timers: BTreeMap<i64, i64>,
     /// Messages that the service offered to the cluster, until [`TestCluster::deliver_offered`]
@@ -105,6 +107,7 @@ impl<S: ClusteredService> TestCluster<S> {
         Self {
             service,
             time: 0,
+            time_unit: TimeUnit::Millis,
             sent: Vec::new(),
             timers: BTreeMap::new(),
             offered: Vec::new(),
@@ -247,7 +250,7 @@ impl<S: ClusteredService> TestCluster<S> {
         }
         let event = Event {
             time: self.time,
-            time_unit: TimeUnit::Millis,
+            time_unit: self.time_unit,
             position: Position(self.position),
             leadership_term_id: 0,
             role: Role::Leader,

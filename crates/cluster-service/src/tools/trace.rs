@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 
 use wire::cluster::CloseReason;
 use wire::cluster::rules::{Alarm, Limit, Signal};
+use wire::numbered::attachment::Attachment;
 use wire::numbered::batch::Batch;
+use wire::numbered::connections::{Ended, Heartbeat};
+use wire::numbered::window::is_question;
 use wire::numbered::{AnswerHeader, AnswerStatus, EpochOpened, Marked, OpenEpoch, RequestHeader};
 
 use crate::interface::cluster::Cluster;
@@ -14,6 +17,9 @@ pub use crate::interface::trace::{Output, Payload};
 
 /// [`Payload::text`] shows at most this many bytes.
 const SHOWN_LENGTH_MAX: usize = 256;
+
+/// Notices of clients have headers in the epochs from this one on, which never exist.
+const NOTICE_EPOCH_MIN: i64 = i64::MAX - 2;
 
 /// An event of the log, with the arguments that the service receives for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +80,9 @@ impl LogEvent {
                 format!("a service sends {}", Payload::ServiceMessage(bytes).text(service))
             }
             Self::SessionClose(id, reason) => format!("session {} closes ({reason:?})", id.0),
+            Self::Timer(timer) if timer.0 == Alarm::Connections.id() => {
+                "connections are checked".to_string()
+            }
             Self::Timer(timer) if Alarm::of(timer.0).is_some() => "timers are due".to_string(),
             Self::Timer(timer) => format!("timer {} expires", timer.0),
             Self::Signal(signal) => signal_text(*signal),
@@ -93,6 +102,7 @@ impl Output {
             Self::Send(session, bytes) => send_text(session.0, bytes, service),
             Self::ScheduleTimer(timer, deadline) => match Alarm::of(timer.0) {
                 Some(Alarm::First) => format!("has its next timer at {deadline}"),
+                Some(Alarm::Connections) => format!("checks connections at {deadline}"),
                 _ => format!("sets timer {} to {deadline}", timer.0),
             },
             Self::Propose(Signal::Skipped(position)) => format!("skips {position}"),
@@ -145,8 +155,14 @@ fn request_text(bytes: &[u8], service: &dyn ClusteredService) -> String {
     let text = |(Marked { header, .. }, payload): (Marked<RequestHeader>, _)| {
         format!("request {}: {}", header.number, Payload::Request(payload).text(service))
     };
-    if let Some(request) = Marked::<RequestHeader>::decode(bytes) {
-        return text(request);
+    if let Some((request, payload)) = Marked::<RequestHeader>::decode(bytes) {
+        return match Attachment::from_request(&request, payload).map(|it| it.session) {
+            Some(Some(_)) => "the notice that its client uses it".to_string(),
+            Some(None) => "the farewell of its client".to_string(),
+            None if is_question(bytes) => "the question for the window".to_string(),
+            None if Heartbeat::from_request(&request, payload).is_some() => "a heartbeat".into(),
+            None => text((request, payload)),
+        };
     }
     if let Some(batch) = Batch::decode(bytes).filter(|_| service.accepts_batches()) {
         return batch.map(text).collect::<Vec<_>>().join("; ");
@@ -158,9 +174,14 @@ fn request_text(bytes: &[u8], service: &dyn ClusteredService) -> String {
 }
 
 fn send_text(session: i64, bytes: &[u8], service: &dyn ClusteredService) -> String {
-    if let Some((Marked { header, .. }, payload)) = Marked::<AnswerHeader>::decode(bytes) {
+    if Ended::decode(bytes).is_some() {
+        return format!("tells session {session} that its connection has ended");
+    } else if let Some((Marked { epoch, header }, payload)) = Marked::<AnswerHeader>::decode(bytes)
+    {
         let (number, refusal) = (header.number, format!("refuses a request of session {session}"));
         return match header.status {
+            // These replies have the form of refusals, which clients ignore.
+            _ if epoch >= NOTICE_EPOCH_MIN => format!("replies to session {session}"),
             AnswerStatus::Executed => {
                 let answer = Payload::Answer(payload).text(service);
                 format!("answers request {number} of session {session}: {answer}")

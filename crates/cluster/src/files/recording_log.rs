@@ -207,6 +207,12 @@ impl RecordingLog {
         self.valid_snapshots().filter(|entry| !self.damaged.contains(&entry.recording_id)).collect()
     }
 
+    /// How many services have a part in any snapshot, also in a removed one.
+    pub(crate) fn service_count(&self) -> usize {
+        let ids = self.snapshots.iter().flat_map(|it| usize::try_from(it.entry.service_id));
+        ids.max().map_or(0, |id| id + 1)
+    }
+
     /// Like [`Self::snapshots`], with the damaged ones.
     pub(crate) fn valid_snapshots(&self) -> impl Iterator<Item = SnapshotEntry> {
         self.snapshots.iter().filter(|snapshot| snapshot.is_valid).map(|snapshot| snapshot.entry)

@@ -1,22 +1,29 @@
-//! [`QueryTable`]: the queries that the callers of a connection share with its worker thread.
+//! [`QueryTable`]: the queries and subscriptions that the callers of a connection share with its
+//! worker thread.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use runtime::multicast::Group;
 use wire::cluster::query::PAYLOAD_LENGTH_MAX;
 
 use crate::ConnectionError;
 
-pub(super) type QueryResult = Result<Vec<u8>, ConnectionError>;
+/// A subscriber that is further behind misses pages, and asks for their events again.
+const PUSHED_BYTES_MAX: usize = 8 << 20;
+
+pub(crate) type QueryResult = Result<Vec<u8>, ConnectionError>;
 
 /// Wakers are woken and dropped only after the lock is released, because they may run any code.
 #[derive(Default)]
 pub(crate) struct QueryTable {
     /// Set by the first query. Until then the worker does not take the lock.
     is_used: AtomicBool,
+    /// Set when a subscription with a multicast group begins or ends.
+    have_groups_changed: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -29,6 +36,8 @@ struct State {
     unsent: BTreeSet<u64>,
     /// Queries that the worker has taken, and whose callers have dropped them.
     cancelled: Vec<u64>,
+    /// By the id of their subscription.
+    inboxes: BTreeMap<u64, Inbox>,
     /// The state of the members, for the error after a timeout.
     members: String,
     ended: Option<ConnectionError>,
@@ -38,6 +47,15 @@ struct Entry {
     query: Vec<u8>,
     waker: Option<Waker>,
     result: Option<QueryResult>,
+}
+
+/// What has arrived for a subscription without a query.
+#[derive(Default)]
+struct Inbox {
+    group: Option<Group>,
+    pushed: VecDeque<QueryResult>,
+    bytes: usize,
+    waker: Option<Waker>,
 }
 
 impl QueryTable {
@@ -86,6 +104,64 @@ impl QueryTable {
         drop(state);
     }
 
+    /// Returns the id of a new subscription. Its first query wakes the worker.
+    pub(crate) fn open_inbox(&self, group: Option<Group>) -> u64 {
+        let mut state = self.lock();
+        // Relaxed, here and below: the lock protects the groups.
+        self.have_groups_changed.fetch_or(group.is_some(), Ordering::Relaxed);
+        state.last_id += 1;
+        let id = state.last_id;
+        state.inboxes.insert(id, Inbox { group, ..Inbox::default() });
+        id
+    }
+
+    pub(crate) fn close_inbox(&self, id: u64) {
+        let inbox = self.lock().inboxes.remove(&id);
+        let had_group = inbox.is_some_and(|it| it.group.is_some());
+        self.have_groups_changed.fetch_or(had_group, Ordering::Relaxed);
+    }
+
+    /// After `None`, the next page wakes `waker`.
+    pub(crate) fn take_pushed(&self, id: u64, waker: &Waker) -> Option<QueryResult> {
+        let mut waker = Some(waker.clone());
+        let State { inboxes, ended, .. } = &mut *self.lock();
+        let inbox = inboxes.get_mut(&id)?;
+        let Some(pushed) = inbox.pushed.pop_front() else {
+            std::mem::swap(&mut inbox.waker, &mut waker);
+            return ended.clone().map(Err);
+        };
+        inbox.bytes -= length_of(&pushed);
+        Some(pushed)
+    }
+
+    /// For the worker: the group of each subscription that has one, if that is news.
+    pub(super) fn changed_groups(&self) -> Option<BTreeMap<u64, Group>> {
+        let flag = &self.have_groups_changed;
+        (flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed)).then_some(())?;
+        Some(
+            self.lock()
+                .inboxes
+                .iter()
+                .filter_map(|(id, it)| Some((*id, it.group.clone()?)))
+                .collect(),
+        )
+    }
+
+    /// For the worker: delivers pages and datagrams to their subscriptions.
+    pub(super) fn push(&self, pushed: impl Iterator<Item = (u64, QueryResult)>) {
+        let (mut state, mut wakers) = (self.lock(), Vec::new());
+        for (id, bytes) in pushed {
+            if let Some(inbox) = state.inboxes.get_mut(&id).filter(|it| it.bytes < PUSHED_BYTES_MAX)
+            {
+                inbox.bytes += length_of(&bytes);
+                inbox.pushed.push_back(bytes);
+                wakers.extend(inbox.waker.take());
+            }
+        }
+        drop(state);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
     pub(super) fn timeout_error(&self, waited: Duration) -> ConnectionError {
         ConnectionError::QueryTimeout { waited, cause: self.lock().members.clone() }
     }
@@ -95,13 +171,16 @@ impl QueryTable {
     pub(crate) fn end(&self, error: ConnectionError) {
         let mut state = self.lock();
         state.ended.get_or_insert(error);
-        let wakers: Vec<_> = state.entries.values_mut().filter_map(|it| it.waker.take()).collect();
+        let mut wakers: Vec<_> =
+            state.entries.values_mut().filter_map(|it| it.waker.take()).collect();
+        wakers.extend(state.inboxes.values_mut().filter_map(|it| it.waker.take()));
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        !self.is_used() || self.lock().entries.is_empty()
+        let is_empty = |state: &State| state.entries.is_empty() && state.inboxes.is_empty();
+        !self.is_used() || is_empty(&self.lock())
     }
 
     pub(crate) fn is_used(&self) -> bool {
@@ -147,4 +226,8 @@ impl QueryTable {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn length_of(pushed: &QueryResult) -> usize {
+    size_of::<QueryResult>() + pushed.as_ref().map_or(0, Vec::len)
 }

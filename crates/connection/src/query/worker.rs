@@ -25,6 +25,8 @@ pub(crate) struct QueryWorker {
     /// Maps the id of a query in the `QueryClient` to its id in the `QueryTable`.
     table_ids: BTreeMap<i64, u64>,
     results: Vec<(u64, QueryResult)>,
+    /// By the id of their subscription.
+    pages: Vec<(u64, QueryResult)>,
     next_status_update: Nanos,
     /// Since when queries get no result. Cancelled ones count, since callers may give up early.
     waiting_since: Option<Nanos>,
@@ -41,6 +43,7 @@ impl QueryWorker {
             phase: Phase::Pausing { until: now },
             table_ids: BTreeMap::new(),
             results: Vec::new(),
+            pages: Vec::new(),
             next_status_update: now,
             waiting_since: None,
         }
@@ -100,7 +103,7 @@ impl QueryWorker {
     }
 
     fn run(&mut self, table: &QueryTable, now: Now) -> Result<Work, SessionError> {
-        let Self { phase: Phase::Running(client), table_ids, results, .. } = self else {
+        let Self { phase: Phase::Running(client), table_ids, results, pages, .. } = self else {
             return Ok(Work::NONE);
         };
         let mut cancelled = table.take_unsent(|table_id, query| {
@@ -116,9 +119,14 @@ impl QueryWorker {
                 !is_cancelled
             });
         }
-        let work = client.poll(now, |id, result| {
-            results.extend(table_ids.remove(&id).map(|table_id| (table_id, convert(result))));
+        let work = client.poll(now, |id, result| match table_ids.remove(&id) {
+            Some(table_id) => results.push((table_id, convert(result))),
+            None => pages.extend((id < 0).then(|| (id.unsigned_abs(), convert(result)))),
         });
+        // A subscriber has to find the pages that precede an answer.
+        if !pages.is_empty() {
+            table.push(pages.drain(..));
+        }
         if !results.is_empty() {
             self.waiting_since = None;
             table.finish(results.drain(..));

@@ -348,11 +348,13 @@ impl Recorder {
         if let Some(entry) = self.verdict(do_builds_differ, now) {
             return Some(entry);
         }
+        let has_defaults = self.term.format >= DEFAULTS_FORMAT;
         (self.marker_due(intent, do_builds_differ) <= now).then_some(Entry::Marker(Marker {
             holds: self.term.is_holding || do_builds_differ,
             precedes_shutdown: intent == Intent::Shutdown,
             keep_snapshots: self.term.keep_snapshots,
             waited_s: self.term.wait.next_s,
+            service_count: if has_defaults { self.votes.service_count } else { 0 },
             ..Marker::of_format(self.term.format.cast_signed())
         }))
     }

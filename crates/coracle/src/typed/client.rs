@@ -9,11 +9,15 @@ use std::time::Duration;
 use connection::{PendingAnswer, Received, block_on, hold_report};
 use wire::numbered::envelope::KEY_WAIT;
 
-use typed::{Codec, Data, Events, Refusal, Reports, Service};
+use typed::{Codec, Data, Events, QueryAnswerOf, QueryOf, Refusal, Reports, Service};
 
-use crate::{ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace, TableCopy};
+use super::Subscription;
+use crate::{
+    ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace, SubscribeOptions,
+    TableCopy,
+};
 
-type Result<T> = std::result::Result<T, ClientError>;
+pub(super) type Result<T> = std::result::Result<T, ClientError>;
 
 /// Why a call of a [`Client`] has no answer of the service.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -137,12 +141,12 @@ impl<S: Service> Client<S> {
     }
 
     /// Reads the state, linearizably and without the log.
-    pub fn query(&self, query: &S::Query) -> Result<S::Answer> {
+    pub fn query(&self, query: &QueryOf<S>) -> Result<QueryAnswerOf<S>> {
         decode(&self.connection.query(&self.encode(None, query)?)?)
     }
 
     /// Like [`Client::query`].
-    pub async fn query_async(&self, query: &S::Query) -> Result<S::Answer> {
+    pub async fn query_async(&self, query: &QueryOf<S>) -> Result<QueryAnswerOf<S>> {
         decode(&self.connection.query_async(&self.encode(None, query)?).await?)
     }
 
@@ -174,6 +178,16 @@ impl<S: Events> Client<S> {
     pub async fn read_feed_async(&self, place: &mut FeedPlace) -> Result<Vec<FeedEvent<S::Event>>> {
         advance(&self.connection.query_async(&place.query()).await?, place)
     }
+
+    /// See [`ClusterConnection::subscribe`].
+    pub fn subscribe(&self, options: SubscribeOptions) -> Result<Subscription<S>> {
+        Ok(self.connection.subscribe(options)?.into())
+    }
+
+    /// Like [`Client::subscribe`].
+    pub async fn subscribe_async(&self, options: SubscribeOptions) -> Result<Subscription<S>> {
+        Ok(self.connection.subscribe_async(options).await?.into())
+    }
 }
 
 /// Stops before an event of another type, which is then the error of the next call.
@@ -181,7 +195,7 @@ fn advance<T: Data>(answer: &[u8], place: &mut FeedPlace) -> Result<Vec<FeedEven
     let (mut end, mut events) = (*place, Vec::new());
     for event in end.advance(answer).map_err(ConnectionError::from)? {
         match decode(&event.payload) {
-            Ok(payload) => events.push(cluster_client::event_with(&event, payload)),
+            Ok(payload) => events.push(cluster_client::event_with(event, payload)),
             Err(error) if events.is_empty() => return Err(error),
             Err(_) => break,
         }
@@ -219,16 +233,10 @@ impl<S: Reports> Client<S> {
 }
 
 fn decode_rows<K: Data, V: Data>(rows: Vec<String>) -> Result<Vec<(K, V)>> {
-    #[derive(serde::Deserialize)]
-    struct Row<K, V> {
-        key: K,
-        value: V,
-    }
-    let rows = rows.iter().map(|text| typed::decode::<Row<K, V>>(text.as_bytes()));
-    rows.map(|row| row.map(|it| (it.key, it.value)).map_err(ClientError::Decode)).collect()
+    rows.iter().map(|it| typed::decode_row(it.as_bytes()).map_err(ClientError::Decode)).collect()
 }
 
-fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
+pub(super) fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
     let refusal = || match Refusal::unknown_field(bytes) {
         Some(path) => Some(ClientError::UnknownField { path: path.into() }),
         None => Refusal::of_answer(bytes).map(ClientError::Refused),
@@ -267,6 +275,11 @@ impl<S: Service> Pending<S> {
     /// See [`PendingAnswer::wait_for`].
     pub fn wait_for(&mut self, timeout: Duration) -> Result<S::Answer> {
         decode(&self.0.wait_for(timeout)?)
+    }
+
+    /// See [`PendingAnswer::try_wait`].
+    pub fn try_wait(&mut self) -> Result<Option<S::Answer>> {
+        self.0.try_wait()?.map(|answer| decode(&answer)).transpose()
     }
 }
 

@@ -35,17 +35,20 @@
 //! ```
 
 mod client;
+mod subscription;
 
 use std::process::ExitCode;
 
 pub use client::{Client, ClientError, Pending};
 pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, DiskKey, State};
+pub use subscription::Subscription;
 pub use typed::{
-    Codec, Conflict, Context, Data, Digits, DiskIndexes, DiskKey, DiskLookup, DiskTable, Events,
-    HashRows, HashTable, Index, IndexedTable, Indexes, KeyWriter, Lookahead, Lookup, OnTimer,
-    Options, Page, Previous, QueryContext, Refusal, Reports, Service, State, Table, TestService,
-    Timers, Typed,
+    Codec, Conflict, ConnectionId, Context, Data, Digits, Disconnect, DisconnectCause, Disconnects,
+    DiskIndexes, DiskKey, DiskLookup, DiskTable, Events, HashRows, HashTable, Index, IndexedTable,
+    Indexes, KeyWriter, Lookahead, Lookup, OnDisconnect, OnTimer, Options, Page, Previous,
+    QueryAnswerOf, QueryContext, QueryOf, Question, Refusal, Reports, Rows, Service, State, Table,
+    TestService, Timers, Timestamp, Topic, Typed, WithAnswer,
 };
 #[doc(hidden)]
 pub use typed::{Field, Part, derived};

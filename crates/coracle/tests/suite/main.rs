@@ -8,6 +8,7 @@ mod node;
 mod queries;
 mod releases;
 mod service_endings;
+mod several_services;
 mod state_hash;
 mod transport;
 mod typed_client;

@@ -40,8 +40,12 @@ impl Shared {
         let mut calls = Vec::with_capacity(lines.len());
         for ((key, command), room) in lines.into_iter().zip(rooms) {
             calls.push(match calls.last() {
-                None => Ok(self.start((caller, room), Kind::Request(key), command, began).await?),
-                Some(Ok(_)) => self.start((caller, room), Kind::Request(key), command, began).await,
+                None => {
+                    Ok(self.start((caller, room), Kind::Request(key, None), command, began).await?)
+                }
+                Some(Ok(_)) => {
+                    self.start((caller, room), Kind::Request(key, None), command, began).await
+                }
                 Some(Err(_)) => Err(Problem::new(503, "an earlier command could not be sent")),
             });
         }

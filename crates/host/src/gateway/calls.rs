@@ -12,6 +12,7 @@ use wire::numbered::envelope::{Envelope, KEY_WAIT, NO_GATEWAY};
 use super::access::Caller;
 use super::budget::Lease;
 use super::link::Link;
+use super::presence::Presence;
 use super::problem::Problem;
 use super::quota::{Quota, UNIT_BYTES};
 use super::turn::Turn;
@@ -40,8 +41,8 @@ pub(super) struct Quotas(Mutex<BTreeMap<Arc<str>, Arc<Quota>>>);
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind<'a> {
-    /// With its idempotency key, if that is not empty.
-    Request(&'a [u8]),
+    /// With its idempotency key, if that is not empty, and with its WebSocket.
+    Request(&'a [u8], Option<&'a Presence>),
     Query,
 }
 
@@ -125,23 +126,27 @@ impl Shared {
         let link = self.link(began + self.timeout).await?;
         let pending = match kind {
             Kind::Query => Pending::Query(Arc::clone(&link), link.wrap(&caller.name, &[], body)?),
-            Kind::Request([_, ..]) if !link.traits.accepts_callers => {
+            Kind::Request([_, ..], _) if !link.traits.accepts_callers => {
                 let text =
                     "this service keeps no idempotency keys: it needs Deduplication::admit_from";
                 return Err(Problem::new(501, text));
             }
             // Its keys would belong to this gateway, so another one would execute them again.
-            Kind::Request([_, ..]) if !link.traits.is_gateway => {
+            Kind::Request([_, ..], _) if !link.traits.is_gateway => {
                 let text = "idempotency keys need a gateway whose key has the role gateway";
                 return Err(Problem::new(501, text));
             }
-            Kind::Request(key) => {
+            Kind::Request(key, socket) => {
+                let (link, socket) = match socket {
+                    Some(socket) => (socket.link(Arc::clone(&link)), socket.number),
+                    None => (Arc::clone(&link), 0),
+                };
                 let turn = timeout_at(began + self.timeout, room.quota.request_turn(body.len()));
                 let turn = turn.await.map_err(|_| self.unavailable())?;
                 let wrapped = link
                     .traits
                     .accepts_callers
-                    .then(|| link.wrap(&caller.name, key, body))
+                    .then(|| link.wrap_command((&caller.name, socket), key, body))
                     .transpose()?;
                 // Such a service may get `admit_from` while this gateway runs.
                 if wrapped.is_none() && Envelope::decode(body).is_some() {
@@ -169,7 +174,7 @@ impl Shared {
             && body.len() <= EXPLAINED_BYTES_MAX
             && room.memory.grow_to(2 * body.len()).is_ok();
         let question = is_explained.then(|| match kind {
-            Kind::Request(_) => [EXPLAIN_COMMAND, body].concat(),
+            Kind::Request(..) => [EXPLAIN_COMMAND, body].concat(),
             Kind::Query => [EXPLAIN_QUERY, body].concat(),
         });
         let caller = Arc::clone(&caller.name);
@@ -224,6 +229,7 @@ impl Shared {
                 return Err(Problem::new(400, text.trim_start_matches("error: ").to_string()));
             }
             Refusal::Forbidden => 403,
+            Refusal::Disconnected => 503,
             Refusal::QuotaExceeded => 507,
             _ => 500,
         };

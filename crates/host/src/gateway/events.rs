@@ -8,7 +8,8 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Bytes, Frame};
 use hyper::header::{CACHE_CONTROL, HeaderName};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use wire::cluster::tables::{NOT_ALLOWED, TOO_MANY_COPIES};
+use wire::cluster::tables::{NOT_ALLOWED, TOO_MANY_COPIES, TOPIC_NOT_ALLOWED};
+use wire::cluster::topics::TopicFilter;
 
 use super::access::Caller;
 use super::budget::parts;
@@ -40,6 +41,7 @@ struct Consumer {
     /// Until all its rows are sent.
     copy: Option<TableCopy>,
     place: FeedPlace,
+    topics: TopicFilter,
     /// Whether events of others have moved the place since the consumer last got it.
     has_untold_place: bool,
     permitted_at: Instant,
@@ -50,7 +52,7 @@ struct Consumer {
 pub(super) async fn subscribe(
     peer: &Peer,
     caller: Caller,
-    beginning: Beginning,
+    beginning: (Beginning, TopicFilter),
 ) -> Result<Response, Problem> {
     let (shared, tcp) = (&peer.shared, peer.tcp.clone());
     // The first page comes before the headers, so that a wrong place gets its status.
@@ -96,7 +98,7 @@ impl Consumer {
     async fn begin(
         shared: &Arc<Shared>,
         caller: Caller,
-        beginning: Beginning,
+        (beginning, topics): (Beginning, TopicFilter),
     ) -> Result<(Self, Vec<Bytes>), Problem> {
         let (newest, sees_all) = shared.ask_permission(&caller).await?;
         let mut this = Self {
@@ -104,6 +106,7 @@ impl Consumer {
             caller,
             copy: None,
             place: newest,
+            topics,
             has_untold_place: false,
             permitted_at: Instant::now(),
             sees_all,
@@ -165,7 +168,8 @@ impl Consumer {
             self.renew_permission().await?;
             self.has_met_private_event = true;
         }
-        let (texts, has_last) = page.text_for((!self.sees_all).then_some(&self.caller.name), first);
+        let (texts, has_last) =
+            page.text_for((!self.sees_all).then_some(&self.caller.name), &self.topics, first);
         if std::mem::replace(&mut self.place, page.end).number() != page.end.number() {
             self.has_untold_place = !has_last;
         }
@@ -203,7 +207,9 @@ impl Consumer {
 
 fn copy_problem(error: ConnectionError) -> Problem {
     match error {
-        ConnectionError::QueryRefused { reason } if reason == NOT_ALLOWED => {
+        ConnectionError::QueryRefused { reason }
+            if [NOT_ALLOWED, TOPIC_NOT_ALLOWED].contains(&&*reason) =>
+        {
             Problem::new(403, reason)
         }
         ConnectionError::QueryRefused { reason } if reason == TOO_MANY_COPIES => {

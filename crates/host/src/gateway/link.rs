@@ -3,12 +3,14 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use wire::cluster::feed::{MAGIC, ServiceTraits, encoded};
 use wire::message::Message as _;
+use wire::numbered::connections::{Socket, SocketEvent};
 use wire::numbered::envelope::Envelope;
 
 use super::access::ANONYMOUS;
@@ -24,6 +26,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Link {
     pub(super) connection: ClusterConnection,
     pub(super) traits: ServiceTraits,
+    /// Unlike the other traits, this follows the log, which may activate format 9.
+    knows_sockets: AtomicBool,
 }
 
 pub(super) struct State {
@@ -35,6 +39,10 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(members: &str) -> Self {
         Self { link: None, trouble: Some(format!("connecting to {members}")) }
+    }
+
+    pub(super) fn has(&self, link: &Arc<Link>) -> bool {
+        self.link.as_ref().is_some_and(|it| Arc::ptr_eq(it, link))
     }
 }
 
@@ -50,6 +58,26 @@ impl Link {
         let caller = if is_unnamed { &[] } else { caller.as_bytes() };
         let too_long = || Problem::new(400, format!("a key of {} bytes exceeds 255", key.len()));
         Envelope { caller, key, payload }.encode().ok_or_else(too_long)
+    }
+
+    /// Like [`Link::wrap`], for a command. `socket` is the number of its WebSocket, or 0.
+    pub(super) fn wrap_command(
+        &self,
+        (caller, socket): (&str, u64),
+        key: &[u8],
+        payload: &[u8],
+    ) -> Result<Vec<u8>, Problem> {
+        let mut request = self.wrap(caller, key, payload)?;
+        // A request that names a caller and no socket has no connection anyway.
+        if (socket > 0 || !self.traits.is_gateway) && self.knows_sockets() {
+            request.splice(..0, Socket { number: socket, event: SocketEvent::Command }.encode());
+        }
+        Ok(request)
+    }
+
+    pub(super) fn knows_sockets(&self) -> bool {
+        // Relaxed: one thread reads and writes it.
+        self.knows_sockets.load(Ordering::Relaxed)
     }
 }
 
@@ -149,9 +177,15 @@ async fn watch(shared: &Shared, connection: &ClusterConnection) {
         }
         shared.set_trouble(result.as_ref().err().cloned());
         // The traits stay, because the members differ in them while a service is upgraded.
-        if let Some(traits) = result.ok().filter(|_| shared.cluster.borrow().link.is_none()) {
-            let link = Arc::new(Link { connection: connection.clone(), traits });
-            shared.cluster.send_modify(|state| state.link = Some(link));
+        let link = shared.cluster.borrow().link.clone();
+        match (result, link) {
+            (Ok(it), Some(link)) => link.knows_sockets.store(it.knows_sockets, Ordering::Relaxed),
+            (Ok(traits), None) => {
+                let (connection, knows_sockets) = (connection.clone(), traits.knows_sockets.into());
+                let link = Arc::new(Link { connection, traits, knows_sockets });
+                shared.cluster.send_modify(|state| state.link = Some(link));
+            }
+            (Err(_), _) => {}
         }
         sleep(PROBE_INTERVAL).await;
     }
@@ -159,8 +193,13 @@ async fn watch(shared: &Shared, connection: &ClusterConnection) {
 
 /// A query needs a leader, a majority, and a service that keeps up.
 async fn probe(connection: &ClusterConnection) -> Result<ServiceTraits, String> {
-    let question =
-        ServiceTraits { magic: MAGIC, is_typed: false, accepts_callers: false, is_gateway: false };
+    let question = ServiceTraits {
+        magic: MAGIC,
+        is_typed: false,
+        accepts_callers: false,
+        is_gateway: false,
+        knows_sockets: false,
+    };
     let question = encoded(&question);
     let answer = timeout(PROBE_TIMEOUT, connection.query_async(&question)).await;
     let answer =

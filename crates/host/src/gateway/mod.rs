@@ -17,6 +17,7 @@ mod metered;
 pub(crate) mod metrics;
 mod openapi;
 mod pages;
+mod presence;
 mod problem;
 mod quota;
 mod recent;

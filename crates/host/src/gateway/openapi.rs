@@ -34,6 +34,11 @@ fn with_types(answer: &[u8]) -> Option<Value> {
     all["components"]["schemas"].as_object_mut()?.extend(types["schemas"].as_object()?.clone());
     all["components"].as_object_mut()?.remove("requestBodies");
     all["components"]["responses"]["Answer"]["content"] = content("answer");
+    if types.get("query_answer").is_some_and(|it| *it != types["answer"]) {
+        let own =
+            json!({"description": "The service's answer.", "content": content("query_answer")});
+        all["paths"]["/query"]["post"]["responses"]["200"] = own;
+    }
     for (path, name) in [("/request", "command"), ("/query", "query")] {
         let body = json!({"required": true, "content": content(name)});
         all["paths"][path]["post"]["requestBody"] = body;

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::body::Bytes;
 use wire::cluster::private_events::PrivateEvent;
+use wire::cluster::topics::TopicFilter;
 
 use cluster_client::{FeedEvent, FeedPlace};
 
@@ -13,6 +14,7 @@ pub(super) struct Page {
     pub(super) text: Bytes,
     /// The place before each event, and where its text begins.
     starts: Vec<(FeedPlace, usize)>,
+    topics: Vec<Box<[u8]>>,
     /// The indexes of the events for everyone.
     public: Vec<usize>,
     /// Each reader of each other event, and the index of that event. Sorted.
@@ -34,7 +36,12 @@ impl Page {
         }
         private.sort_unstable();
         private.dedup();
-        Self { text: text.into(), starts, public, private, end }
+        let topic = |it: &FeedEvent| match PrivateEvent::topic_of(&it.payload) {
+            [] => it.topic.as_bytes().into(),
+            topic => topic.into(),
+        };
+        let topics = events.iter().map(topic).collect();
+        Self { text: text.into(), starts, topics, public, private, end }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -50,18 +57,29 @@ impl Page {
         self.starts.iter().position(|it| it.0 == place)
     }
 
-    /// The text of the events from `first` on that `reader` may see; of all with `None`. Also
-    /// returns whether the page ends with one of them.
-    pub(super) fn text_for(&self, reader: Option<&str>, first: usize) -> (Vec<Bytes>, bool) {
+    /// The text of the events of `topics` from `first` on that `reader` may see; of all with
+    /// `None`. Also returns whether the page ends with one of them.
+    pub(super) fn text_for(
+        &self,
+        reader: Option<&str>,
+        topics: &TopicFilter,
+        first: usize,
+    ) -> (Vec<Bytes>, bool) {
         let start = |index: usize| self.starts.get(index).map_or(self.text.len(), |it| it.1);
-        let Some(reader) = reader.filter(|_| self.has_private_events()).map(str::as_bytes) else {
-            let parts = (first < self.len()).then(|| self.text.slice(start(first)..));
-            return (Vec::from_iter(parts), first < self.len());
+        let mut indexes: Vec<_> = match reader.filter(|_| self.has_private_events()) {
+            Some(reader) => {
+                let reader = reader.as_bytes();
+                let own = &self.private[self.private.partition_point(|it| *it.0 < *reader)..];
+                let own = own.iter().take_while(|it| *it.0 == *reader).map(|it| it.1);
+                own.chain(self.public.iter().copied()).collect()
+            }
+            None if topics.names().is_empty() => {
+                let parts = (first < self.len()).then(|| self.text.slice(start(first)..));
+                return (Vec::from_iter(parts), first < self.len());
+            }
+            None => (first..self.len()).collect(),
         };
-        let own = &self.private[self.private.partition_point(|it| *it.0 < *reader)..];
-        let own = own.iter().take_while(|it| *it.0 == *reader).map(|it| it.1);
-        let mut indexes: Vec<_> = own.chain(self.public.iter().copied()).collect();
-        indexes.retain(|index| *index >= first);
+        indexes.retain(|index| *index >= first && topics.admits(&self.topics[*index]));
         indexes.sort_unstable();
         let runs = indexes.chunk_by(|one, next| one + 1 == *next);
         let parts = runs.map(|run| self.text.slice(start(run[0])..start(run[0] + run.len())));
@@ -117,7 +135,7 @@ mod tests {
     fn each_reader_gets_its_own_and_the_public_events_once_and_in_order() {
         let page = page_of(&[&["bo"], &["ann", "bo", "ann"], &[], &["anna"], &["ann"], &["bo"]]);
         let read = |reader, first| {
-            let (parts, has_last) = page.text_for(reader, first);
+            let (parts, has_last) = page.text_for(reader, &TopicFilter::default(), first);
             let text = String::from_utf8(parts.concat()).unwrap();
             (text.lines().filter_map(|it| it.strip_prefix("data: ")).collect::<String>(), has_last)
         };

@@ -40,6 +40,7 @@ impl From<ConnectionError> for Problem {
             ConnectionError::MessageTooLong { .. } => 413,
             ConnectionError::AnswerTooLong { .. } => 500,
             ConnectionError::QueriesUnsupported => 501,
+            ConnectionError::Disconnected => 503,
             _ => 502,
         };
         Self::new(status, error.to_string())

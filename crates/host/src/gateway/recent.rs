@@ -14,7 +14,7 @@ use super::access::Caller;
 use super::pages::Page;
 use super::problem::Problem;
 use super::{Shared, lock};
-use cluster_client::FeedPlace;
+use cluster_client::{FeedPlace, query_with_topics};
 use connection::ConnectionError;
 
 /// Reads at a time, for consumers that are new or behind.
@@ -156,8 +156,8 @@ async fn read(shared: &Shared, caller: &Caller, before: FeedPlace) -> Result<Pag
 
 async fn ask(shared: &Shared, caller: &Caller, place: FeedPlace) -> Result<Vec<u8>, Problem> {
     let link = shared.link(Instant::now() + shared.timeout).await?;
-    match link.connection.query_async(&link.wrap(&caller.name, FOR_GATEWAY, &place.query())?).await
-    {
+    let query = link.wrap(&caller.name, FOR_GATEWAY, &query_with_topics(place))?;
+    match link.connection.query_async(&query).await {
         Err(ConnectionError::QueryRefused { reason }) => Err(Problem::new(403, reason)),
         answer => Ok(answer?),
     }

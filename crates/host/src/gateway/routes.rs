@@ -10,11 +10,13 @@ use hyper::body::{Body as _, Bytes, Frame, Incoming};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
 use tokio::time::{Instant, timeout};
+use wire::cluster::topics::{TOPIC_RULE, TopicFilter};
 
 use super::access::{Caller, Proof};
 use super::budget::{PART_BYTES, parts};
 use super::calls::{Kind, Room};
 use super::events::Beginning;
+use super::presence::Presence;
 use super::problem::Problem;
 use super::server::{LINGER, Peer};
 use super::{Shared, events, openapi, socket};
@@ -112,14 +114,18 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
         "/socket" => {
             let token =
                 socket::token_in_protocols(request).or_else(|| parameter(request, "access_token"));
-            socket::upgrade(peer, admit(peer, headers, token).await?, request)
+            let caller = admit(peer, headers, token).await?;
+            let presence = Presence::new(parameter(request, "disconnect_after").as_deref())?;
+            socket::upgrade(peer, (caller, presence), request)
         }
         "/feed" => {
             shared.check_host(headers)?;
             let token = parameter(request, "access_token");
             let caller = admit(peer, headers, token).await?;
-            let beginning = beginning(request)?;
-            Box::pin(events::subscribe(peer, caller, beginning)).await
+            let topics = parameter(request, "topics").unwrap_or_default();
+            let topics = TopicFilter::new(super::list(&topics))
+                .ok_or_else(|| Problem::new(400, format!("topics={topics:.200}: {TOPIC_RULE}")))?;
+            Box::pin(events::subscribe(peer, caller, (beginning(request)?, topics))).await
         }
         "/query" => call(shared, &admit(peer, headers, None).await?, Kind::Query, request).await,
         "/requests" => {
@@ -131,7 +137,7 @@ async fn route(peer: &Arc<Peer>, request: &mut Request) -> Result<Response, Prob
         }
         _ => {
             let caller = admit(peer, headers, None).await?;
-            call(shared, &caller, Kind::Request(&key(headers)?), request).await
+            call(shared, &caller, Kind::Request(&key(headers)?, None), request).await
         }
     }
 }

@@ -34,6 +34,7 @@ use super::access::Caller;
 use super::budget::{Lease, PART_BYTES};
 use super::calls::{Call, Kind, Room};
 use super::metered::{Meter, Metered};
+use super::presence::Presence;
 use super::problem::Problem;
 use super::routes::{Request, Response, set};
 use super::server::{LINGER, Peer};
@@ -74,6 +75,7 @@ struct Calls<'a> {
     shared: &'a Shared,
     caller: Caller,
     meter: Meter,
+    presence: Presence,
     /// Limits the calls in all stages together.
     places: Semaphore,
 }
@@ -87,7 +89,7 @@ pub(super) fn token_in_protocols(request: &Request) -> Option<String> {
 
 pub(super) fn upgrade(
     peer: &Arc<Peer>,
-    caller: Caller,
+    (caller, presence): (Caller, Presence),
     request: &mut Request,
 ) -> Result<Response, Problem> {
     let response = create_response_with_body(request, UnsyncBoxBody::default);
@@ -104,7 +106,7 @@ pub(super) fn upgrade(
             WebSocketConfig::default().read_buffer_size(8 << 10).write_buffer_size(PART_BYTES);
         let config = Some(config.max_message_size(max).max_frame_size(max));
         let places = Semaphore::new(IN_FLIGHT_MAX);
-        let calls = Calls { shared, caller, meter: Meter::default(), places };
+        let calls = Calls { shared, caller, meter: Meter::default(), presence, places };
         let stream = TokioIo::new(upgrading.await.ok()?);
         let stream = Metered { stream, memory, meter: &calls.meter };
         let (sink, mut source) =
@@ -114,7 +116,11 @@ pub(super) fn upgrade(
             calls.write(sink, answered).await;
             calls.places.close();
         };
-        tokio::join!(calls.read(&mut source, arrivals), calls.call(arrived, answers), write);
+        let call = async {
+            calls.call(arrived, answers).await;
+            calls.presence.close(shared, &calls.caller.name).await;
+        };
+        tokio::join!(calls.read(&mut source, arrivals), call, write);
         timeout(LINGER, async { while let Some(Ok(_)) = source.next().await {} }).await.ok()
     });
     Ok(response)
@@ -128,14 +134,18 @@ impl Calls<'_> {
     ) -> Option<()> {
         let shared = self.shared;
         let (mut draining, mut silence) = (pin!(shared.draining()), Duration::ZERO);
-        let interval = HEARTBEAT_INTERVAL.min(shared.idle_timeout / 2);
+        let interval = self.presence.interval().unwrap_or(HEARTBEAT_INTERVAL);
+        let interval = interval.min(HEARTBEAT_INTERVAL).min(shared.idle_timeout / 2);
+        let mut ended = Box::pin(self.presence.ended(shared, &self.caller.name));
         let (code, reason) = loop {
             let next = tokio::select! {
                 biased;
                 () = &mut draining => break (CloseCode::Away, "the gateway ends"),
+                () = &mut ended => break (CloseCode::Policy, "the service has disconnected it"),
                 next = timeout(self.caller.proof.lasts(interval), source.next()) => next,
             };
             silence = if next.is_err() { silence + interval } else { Duration::ZERO };
+            next.iter().for_each(|_| self.presence.on_heard());
             if let Err(cause) = shared.check_proof(&self.caller) {
                 break (CloseCode::Policy, cause);
             }
@@ -205,7 +215,9 @@ impl Calls<'_> {
     async fn start(&self, item: Item<Arrived>) -> Item<Call> {
         match item {
             Item::Call(head, Ok(Arrived { key, body, room, at })) => {
-                let kind = key.as_deref().map_or(Kind::Query, Kind::Request);
+                let kind = key
+                    .as_deref()
+                    .map_or(Kind::Query, |it| Kind::Request(it, Some(&self.presence)));
                 Item::Call(head, self.shared.start((&self.caller, room), kind, &body, at).await)
             }
             Item::Call(head, Err(problem)) => Item::Call(head, Err(problem)),

@@ -11,6 +11,7 @@ use cluster::retention::config::{self as retention, Interval, SnapshotBy};
 use consensus::TimeUnit;
 use driver::config::Encryption;
 use node::{Idle, Profile, Threads};
+use runtime::multicast::Group;
 
 use value::Value;
 
@@ -135,6 +136,8 @@ keys! {
     feed_size: u64 = "4g", "SIZE", sets &["coracle.feed.size"];
     /// Keep events for this long.
     feed_age: Interval = "7d", "DURATION", sets &["coracle.feed.age"];
+    /// Send the events of public topics to this group, in clear text (docs/services/multicast.md).
+    multicast: Group, "ADDRESS:PORT", sets &["coracle.feed.multicast"];
     /// Serve HTTP at HOST:PORT, or at this port on loopback (docs/operating/gateway.md).
     gateway: ListenAddress, "ADDRESS", implies &["coracle.gateway.listen"];
 }

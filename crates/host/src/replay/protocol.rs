@@ -41,6 +41,9 @@ pub mod request {
     pub const RULES: u8 = b'u';
     /// Rehearses the switch to the newest rules. Reply: why it is refused, or null.
     pub const REHEARSE: u8 = b'm';
+    /// Body: a table and a key, as a JSON array. Reply: the value of that row. From then on, the
+    /// `calls` of an `EventText` are only those that change it.
+    pub const WATCH: u8 = b'w';
 }
 
 /// What a service did for a number of log messages.
@@ -65,6 +68,16 @@ pub struct EventText {
     pub event: Option<String>,
     /// One line for each output.
     pub outputs: Vec<String>,
+    /// The same for each message of a batch, or once more for another event. A program of an
+    /// earlier Coracle sends none.
+    #[serde(default)]
+    pub calls: Vec<Self>,
+    /// In a call: who has sent its message.
+    #[serde(default)]
+    pub caller: String,
+    /// In a call: the watched row before and after it.
+    #[serde(default)]
+    pub change: Option<[String; 2]>,
 }
 
 /// The state of a service, as readable text.

@@ -7,9 +7,12 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 
 use cluster_service::ClusteredService;
-use cluster_service::replay::{ReplayStart, ReplayedEvent, Replayer};
-use cluster_service::trace::{Output, Payload};
+use cluster_service::replay::{ReplayStart, ReplayedCall, ReplayedEvent, Replayer};
+use cluster_service::trace::{LogEvent, Output, Payload};
 use serde::Serialize;
+use wire::numbered::connections::Socket;
+use wire::numbered::envelope::Envelope;
+use wire::numbered::{Marked, RequestHeader};
 use wire::position::Position;
 
 use super::WORKER_FLAG;
@@ -72,7 +75,13 @@ fn serve_selected(
         replayer.use_disk(&(std::sync::Arc::new(os::files::OsFiles) as _), folders);
     }
     reply(&socket, &Ok(()))?;
-    let mut server = Server { replayer, batch: Vec::new(), last_batch: Vec::new(), error: None };
+    let mut server = Server {
+        replayer,
+        batch: Vec::new(),
+        last_batch: Vec::new(),
+        error: None,
+        is_watching: false,
+    };
     while let Some(kind) = protocol::read_request(&mut input, &mut body)? {
         server.on_request(kind, &body, &socket)?;
     }
@@ -87,6 +96,7 @@ struct Server {
     /// The first error of a request that has no reply. The reply to the next `START` or `END_BATCH`
     /// reports it.
     error: Option<String>,
+    is_watching: bool,
 }
 
 impl Server {
@@ -123,6 +133,11 @@ impl Server {
             }
             request::RULES => reply(socket, &self.rules())?,
             request::REHEARSE => reply(socket, &self.replayer.rehearse())?,
+            request::WATCH => {
+                let [table, key]: [String; 2] = serde_json::from_slice(body)?;
+                self.is_watching = true;
+                reply(socket, &self.replayer.watch(&table, &key))?;
+            }
             _ => return Err(format!("unknown request {kind} of coracle replay").into()),
         }
         Ok(())
@@ -158,11 +173,29 @@ impl Server {
 
     fn explain(&self) -> Vec<EventText> {
         self.replayer.with_service(|service| {
-            let text = |replayed: &ReplayedEvent| EventText {
-                position: replayed.position.0,
-                time: replayed.time,
-                event: replayed.event.as_ref().map(|event| event.text(service)),
-                outputs: replayed.outputs.iter().map(|output| output.text(service)).collect(),
+            let text = |ReplayedEvent { position, time, outputs, calls, .. }: &ReplayedEvent| {
+                let ends = calls.iter().skip(1).map(|it| it.first_output).chain([outputs.len()]);
+                let shown =
+                    calls.iter().zip(ends).filter(|it| !self.is_watching || it.0.change.is_some());
+                let calls: Vec<_> = shown
+                    .map(|(call, end)| {
+                        call_text((call, *time), &outputs[call.first_output..end], service)
+                    })
+                    .collect();
+                let events: Vec<_> = calls.iter().filter_map(|it| it.event.as_deref()).collect();
+                let event = Some(events.join("; ")).filter(|it| !it.is_empty());
+                let outputs = match &calls[..] {
+                    [] if !self.is_watching => outputs.iter().map(|it| it.text(service)).collect(),
+                    calls => calls.iter().flat_map(|it| it.outputs.clone()).collect(),
+                };
+                EventText {
+                    position: position.0,
+                    time: *time,
+                    event,
+                    outputs,
+                    calls,
+                    ..EventText::default()
+                }
             };
             self.last_batch.iter().map(text).collect()
         })
@@ -180,6 +213,31 @@ impl Server {
         });
         let gauges = self.replayer.gauges().map(|(label, value)| (label.into(), value)).collect();
         Ok(StateText { gauges, records })
+    }
+}
+
+fn call_text(
+    (call, time): (&ReplayedCall, i64),
+    outputs: &[Output],
+    service: &dyn ClusteredService,
+) -> EventText {
+    let (mut event, mut caller) = (call.event.text(service), &call.principal[..]);
+    if let LogEvent::Message(_, bytes) = &call.event {
+        if !caller.is_empty() {
+            event = event.replacen(" sends ", &format!(" of {} sends ", caller.escape_ascii()), 1);
+        }
+        let payload = Marked::<RequestHeader>::decode(bytes).map_or(&[][..], |it| it.1);
+        let envelope = Envelope::open(Socket::split(payload).1);
+        caller = envelope.principal(caller).unwrap_or(caller);
+    }
+    EventText {
+        position: call.position.0,
+        time,
+        event: Some(event),
+        outputs: outputs.iter().map(|output| output.text(service)).collect(),
+        calls: Vec::new(),
+        caller: String::from_utf8_lossy(caller).into_owned(),
+        change: call.change.clone(),
     }
 }
 

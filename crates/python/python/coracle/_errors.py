@@ -53,6 +53,10 @@ class Forgotten(Error):
     """The service has forgotten the client: the message may or may not have been executed."""
 
 
+class Disconnected(Error):
+    """The service has ended this connection, because the client was silent. Connect again."""
+
+
 class QueryRefused(Error):
     """The service answers no queries, or has refused this one."""
 

@@ -73,6 +73,7 @@ def connect(
     encryption: str | None = ...,
     connect_timeout: float = ...,
     timeout: float = ...,
+    disconnect_after: float | None = ...,
     window: int = ...,
     base_port: int = ...,
     local_address: str | None = ...,

@@ -50,7 +50,8 @@ fn a_correct_ledger_passes_under_all_faults() {
 
 #[test]
 fn a_correct_ledger_passes_under_each_fault() {
-    for &fault in Fault::ALL {
+    // Only a typed service has connections. The tests of `exchange` have that fault.
+    for &fault in Fault::ALL.iter().filter(|it| **it != Fault::Disconnect) {
         let summary = with_model(Variant::Correct).faults(&[fault]).repeat(2, "1-100").unwrap();
         assert!(summary.faults > 0 && summary.answers_compared == 40, "{fault}");
         let elects = [Fault::KillLeader, Fault::RestartLeader, Fault::PowerCut];

@@ -70,6 +70,8 @@ pub enum Refusal {
     Forbidden,
     #[error("the request has a field that the rules in force lack")]
     UnknownField,
+    #[error("the connection has ended, so the command was not executed: connect again")]
+    Disconnected,
 }
 
 impl Refusal {
@@ -85,6 +87,7 @@ impl Refusal {
             Self::QuotaExceeded => b"error: quota exceeded",
             Self::Forbidden => b"error: forbidden",
             Self::UnknownField => b"error: unknown field ",
+            Self::Disconnected => b"error: disconnected",
         }
     }
 
@@ -114,6 +117,7 @@ impl Refusal {
             Self::Failed,
             Self::QuotaExceeded,
             Self::Forbidden,
+            Self::Disconnected,
         ];
         let unknown_field = || Self::unknown_field(answer).map(|_| Self::UnknownField);
         all.into_iter().find(|it| it.bytes() == answer).or_else(unknown_field)

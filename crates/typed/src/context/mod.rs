@@ -1,7 +1,10 @@
 //! What a service knows and can do besides its state. All of it is equal on all members.
 
+pub(crate) mod connection;
 pub(crate) mod options;
 pub(crate) mod secret;
+pub(crate) mod timestamp;
+pub(crate) mod topic_counts;
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -13,14 +16,17 @@ use cluster_service::{
 use wire::cluster::feed::EVENT_LENGTH_MAX;
 use wire::cluster::private_events::PrivateEvent;
 
+use self::connection::ConnectionId;
 use self::options::Options;
 use self::secret::Draws;
+use self::timestamp::Timestamp;
+use self::topic_counts::TopicCounts;
 use crate::codec::Codec;
 use crate::data::Data;
 
 /// The circumstances of a command or a timer.
 pub struct Context<'a, S> {
-    scope: Scope<'a>,
+    pub(crate) scope: Scope<'a>,
     service: PhantomData<fn() -> S>,
 }
 
@@ -47,13 +53,16 @@ pub trait Events {
 pub(crate) struct Scope<'a> {
     pub(crate) cluster: Cluster<'a>,
     pub(crate) session: Option<ClusterSessionId>,
+    pub(crate) connection: Option<ConnectionId>,
     pub(crate) outbox: &'a mut Outbox,
     pub(crate) caller: Option<&'a [u8]>,
     pub(crate) options: &'a Options,
     pub(crate) effects: &'a mut Effects,
-    /// Set while a handler is repeated after a return to the checkpoint: its first time.
+    /// Set while a handler is repeated after a return to the checkpoint: its first time, in
+    /// the unit of the log.
     pub(crate) repeated_time: Option<i64>,
     pub(crate) draws: Draws<'a>,
+    pub(crate) topics: &'a TopicCounts,
     /// From format 4 on, floats in JSON are exact, and events must be readable.
     pub(crate) is_exact: bool,
     /// Whether an unknown field is refused, and NaN in JSON.
@@ -77,7 +86,7 @@ pub(crate) struct Effects {
 impl Effects {
     /// Drops the bytes after the events, and returns where those end.
     #[inline]
-    fn truncate(&mut self) -> usize {
+    pub(crate) fn truncate(&mut self) -> usize {
         self.bytes.truncate(self.event_ends.last().copied().unwrap_or(0));
         self.bytes.len()
     }
@@ -102,7 +111,25 @@ impl<'a, S> Context<'a, S> {
     /// The time stamp of the event in the log, in milliseconds since 1970.
     #[must_use]
     pub fn time(&self) -> i64 {
-        self.scope.repeated_time.unwrap_or_else(|| time_of(&self.scope.cluster))
+        self.ticks() / ticks_per_milli(&self.scope.cluster)
+    }
+
+    /// The same time in nanoseconds. It is as fine as the cluster's `time_unit`.
+    #[must_use]
+    pub fn timestamp(&self) -> Timestamp {
+        let nanos_per_tick = 1_000_000 / ticks_per_milli(&self.scope.cluster);
+        Timestamp::from_nanos(self.ticks().saturating_mul(nanos_per_tick))
+    }
+
+    fn ticks(&self) -> i64 {
+        self.scope.repeated_time.unwrap_or_else(|| self.scope.cluster.time())
+    }
+
+    /// The caller's connection (docs/services/connections.md). `None` for a request by HTTP, for
+    /// the offer of another service, and in a timer.
+    #[must_use]
+    pub const fn connection(&self) -> Option<ConnectionId> {
+        self.scope.connection
     }
 
     /// A random number that all members agree on, and that no caller can predict.
@@ -169,15 +196,24 @@ impl<S: Events> Context<'_, S> {
         readers: impl IntoIterator<Item = impl AsRef<str>>,
         event: &S::Event,
     ) -> Result<(), EventTooLong> {
+        let start = self.begin_private(readers)?;
+        self.add_event(start, event)
+    }
+
+    /// Returns where the event begins.
+    pub(crate) fn begin_private(
+        &mut self,
+        readers: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<usize, EventTooLong> {
         let (salt, start) = (try_random_bytes(self), self.scope.effects.truncate());
         PrivateEvent::begin(salt.unwrap_or_default(), readers, &mut self.scope.effects.bytes)
-            .ok_or(UNENCODABLE_EVENT)?;
-        self.add_event(start, event)
+            .map(|()| start)
+            .ok_or(UNENCODABLE_EVENT)
     }
 
     /// Completes the event that begins at `start`.
     #[inline]
-    fn add_event(&mut self, start: usize, event: &S::Event) -> Result<(), EventTooLong> {
+    pub(crate) fn add_event(&mut self, start: usize, event: &S::Event) -> Result<(), EventTooLong> {
         let Scope { cluster, options, effects, is_exact, .. } = &mut self.scope;
         let (codec, payload_start) = (options.event_codec, effects.bytes.len());
         codec.encode(event, &mut effects.bytes).map_err(|_| UNENCODABLE_EVENT)?;

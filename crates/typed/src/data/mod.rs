@@ -1,6 +1,7 @@
 //! [`Data`]: the types that are the same on all members, and how their values are hashed, stored
 //! and read.
 
+pub(crate) mod digits;
 pub(crate) mod hash;
 pub(crate) mod json;
 pub(crate) mod loss;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use wire::cluster::rules::{Choices, DEFAULTS_FORMAT};
 
 use super::Runner;
-use crate::service::declared::Declared;
+use crate::service::declared::{Declared, disconnects_of};
 use crate::service::versions::Version;
 
 /// What the log says about the version in force. The constants of a program never replace it.
@@ -14,6 +14,7 @@ use crate::service::versions::Version;
 pub(super) struct LoggedChoices {
     err_keeps_changes: bool,
     admits_users: bool,
+    admits_services: bool,
     /// The first rules that had choices; 0 in a cluster that began with them.
     since: u32,
 }
@@ -37,13 +38,19 @@ impl Runner {
         admits_users || !is_user(principal())
     }
 
+    #[inline]
+    pub(super) fn admits_services(&self) -> bool {
+        self.head.choices.is_some_and(|it| it.admits_services)
+    }
+
     /// Called where a version begins. Before format 9 it keeps the earlier behaviour.
     pub(super) fn log_choices(&mut self, since: u32, choices: Choices) {
-        let Choices { err_keeps_changes, admits_users } = choices;
+        let Choices { err_keeps_changes, admits_users, admits_services } = choices;
         let since = self.head.choices.map_or(since, |it| it.since.min(since));
         self.head.choices = (self.head.format >= DEFAULTS_FORMAT).then_some(LoggedChoices {
             err_keeps_changes,
             admits_users,
+            admits_services,
             since,
         });
     }
@@ -51,18 +58,19 @@ impl Runner {
     /// Follows each change of the rules in force.
     pub(super) fn apply_choices(&mut self) {
         self.undoes_err = false;
+        self.disconnects = disconnects_of(&*self.service);
         let Some((logged, declared)) = self.in_force() else { return };
-        let LoggedChoices { err_keeps_changes, admits_users, .. } = logged;
+        let LoggedChoices { err_keeps_changes, admits_users, admits_services, .. } = logged;
         self.undoes_err = declared.answers_result && !err_keeps_changes;
-        self.warning =
-            (declared.choices() != Choices { err_keeps_changes, admits_users }).then(|| {
-                format!(
-                    "rules {} began with ERR_KEEPS_CHANGES = Some({err_keeps_changes}) and \
-                 ADMITS_USERS = {admits_users}, which stay in force: raise RULES for the values \
-                 of this program (docs/services/service-versions.md)",
-                    self.head.rules
-                )
-            });
+        let choices = Choices { err_keeps_changes, admits_users, admits_services };
+        self.warning = (declared.choices() != choices).then(|| {
+            format!(
+                "rules {} began with ERR_KEEPS_CHANGES = Some({err_keeps_changes}), ADMITS_USERS = \
+                 {admits_users} and ADMITS_SERVICES = {admits_services}, which stay in force: \
+                 raise RULES for the values of this program (docs/services/service-versions.md)",
+                self.head.rules
+            )
+        });
     }
 
     /// What log and program say about the rules in force, if those have choices.
@@ -90,7 +98,7 @@ impl Runner {
         }
         if self.head.format >= DEFAULTS_FORMAT {
             needs.extend(next.check_receivers(rules).err());
-        } else if next.answers_result || next.sets_a_constant() {
+        } else if next.needs_defaults() {
             needs.push(format!(
                 "rules {rules} need format {DEFAULTS_FORMAT}: run `coracle activate` while the \
                  members run rules {} with this Coracle",

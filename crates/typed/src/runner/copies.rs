@@ -1,16 +1,19 @@
 //! Lets clients read rows by their keys, and copy tables as they were at one place of the feed
 //! (docs/internals/typed.md). None of this is state: only the member that began a copy has it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::Write as _;
 
 use cluster_service::query::is_of_operator;
 use cluster_service::{FeedPlace, Query, QueryError, StateHasher};
-use wire::cluster::tables::{BEGIN_COPY, LAST_PAGE, NEXT_PAGE, NOT_ALLOWED, ROW, TOO_MANY_COPIES};
+use wire::cluster::tables::{
+    BEGIN_COPY, LAST_PAGE, NEXT_PAGE, NOT_ALLOWED, ROW, TOO_MANY_COPIES, TOPIC_NOT_ALLOWED,
+    TOPIC_PREFIX,
+};
 
 use super::{Runner, is_privileged};
 use crate::state::disk::row_records;
-use crate::state::json_rows::JsonRows;
+use crate::state::json_rows::{JsonRows, Rows};
 
 /// Fits into the shortest limit of answers. The service makes a page in about a millisecond.
 const PAGE_BYTES: usize = 64 << 10;
@@ -33,6 +36,8 @@ struct OpenCopy {
     principal: Vec<u8>,
     place: FeedPlace,
     rules: u32,
+    /// The rest of the rows of topics, which come first.
+    topics: VecDeque<u8>,
     /// The index and the name of each field that is not read to its end.
     unread: VecDeque<(usize, &'static str, Source)>,
     /// The text from the beginning of the last page on, which a client may ask for again.
@@ -49,7 +54,7 @@ enum Source {
 
 impl OpenCopy {
     fn has_last_page(&self) -> bool {
-        self.unread.is_empty() && self.text.len() <= PAGE_BYTES
+        self.topics.is_empty() && self.unread.is_empty() && self.text.len() <= PAGE_BYTES
     }
 
     fn write_page(&self, answer: &mut Vec<u8>) {
@@ -116,16 +121,27 @@ impl Runner {
         result.map_err(|cause| QueryError::Refused(format!("{name}: {cause}")))
     }
 
+    pub(super) fn find_value(&self, name: &str, key: &str) -> Result<String, String> {
+        let (index, name) = self.find_table(&Query::new(&[]), name).map_err(|it| it.to_string())?;
+        let mut line = Vec::new();
+        let result =
+            self.service.fields()[index].1.find_json(key, &mut JsonRows::values(&mut line));
+        result.map_err(|cause| format!("{name}: {cause}"))?;
+        Ok(String::from_utf8_lossy(line.strip_suffix(b"\n").unwrap_or(b"no row")).into_owned())
+    }
+
     fn begin_copy(
         &mut self,
         query: &Query<'_>,
         names: &str,
         answer: &mut Vec<u8>,
     ) -> Result<(), QueryError> {
-        let mut tables = Vec::new();
-        for name in names.split('\n') {
-            let table = self.find_table(query, name)?;
-            tables.extend(Some(table).filter(|it| !tables.contains(it)));
+        let (mut tables, mut topics, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for name in names.split('\n').filter(|it| seen.insert(*it)) {
+            match name.strip_prefix(TOPIC_PREFIX) {
+                Some(topic) => self.copy_topic(query, topic, &mut topics)?,
+                None => tables.push(self.find_table(query, name)?),
+            }
         }
         self.make_room_for_copy(query.principal())?;
         self.copies.begun_count += 1;
@@ -137,7 +153,9 @@ impl Runner {
         self.service.checkpoint(&mut self.run.saved);
         let unread = tables.into_iter().map(|(index, name)| (index, name, self.pin(name, id)));
         let (unread, rules, text) = (unread.collect(), self.head.rules, Vec::new());
-        let copy = OpenCopy { id, principal, place, rules, unread, text, page: 0, idle_seconds: 0 };
+        let (topics, page, idle_seconds) = (topics.into(), 0, 0);
+        let copy =
+            OpenCopy { id, principal, place, rules, topics, unread, text, page, idle_seconds };
         self.copies.open.push(copy);
         let index = self.copies.open.len() - 1;
         self.fill_page(index)?;
@@ -145,6 +163,22 @@ impl Runner {
         // A client that misses the only page begins again.
         self.end_a_copy(|it| it.id == id && it.has_last_page());
         Ok(())
+    }
+
+    fn copy_topic(
+        &self,
+        query: &Query<'_>,
+        topic: &str,
+        lines: &mut Vec<u8>,
+    ) -> Result<(), QueryError> {
+        let principal = str::from_utf8(query.principal()).unwrap_or_default();
+        let mut rows = Rows { json: JsonRows::new(topic, lines), result: Ok(()) };
+        if !self.admits(|| query.principal())
+            || !self.service.rows_of_topic(principal, topic, &mut rows)
+        {
+            return Err(QueryError::Refused(TOPIC_NOT_ALLOWED.to_string()));
+        }
+        rows.result.map_err(|cause| QueryError::Refused(format!("{topic:.255}: {cause}")))
     }
 
     /// Lets a field keep its present rows.
@@ -202,7 +236,8 @@ impl Runner {
     /// After an error, the copy has ended.
     fn fill_page(&mut self, index: usize) -> Result<(), QueryError> {
         let Self { copies, service, run, .. } = self;
-        let OpenCopy { id, unread, text, .. } = &mut copies.open[index];
+        let OpenCopy { id, topics, unread, text, .. } = &mut copies.open[index];
+        text.extend(topics.drain(..PAGE_BYTES.min(topics.len())));
         let mut fill = || {
             while text.len() < PAGE_BYTES
                 && let Some((number, name, source)) = unread.front_mut()

@@ -2,6 +2,7 @@
 
 use cluster_service::Payload;
 use wire::cluster::private_events::PrivateEvent;
+use wire::numbered::connections::{Socket, SocketEvent};
 use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::{Acknowledgement, ReportCheck, ReportHeader, ReportStatus};
 
@@ -16,6 +17,7 @@ impl Runner {
     pub(super) fn describe(&self, payload: Payload<'_>) -> Option<String> {
         match payload {
             Payload::Request(bytes) => Some(self.request_text(bytes)),
+            Payload::ServiceMessage(bytes) => self.in_any_version(|it| it.command_text(bytes).ok()),
             Payload::Query(bytes) => {
                 let envelope = Envelope::open(bytes);
                 let text = self.in_any_version(|it| it.query_text(envelope.payload).ok())?;
@@ -44,7 +46,15 @@ impl Runner {
             let word = if it.is_question() { "whether" } else { "that" };
             return format!("{word} recipient {} has report {}", it.recipient, it.processed);
         }
+        let (socket, bytes) = Socket::split(bytes);
         let envelope @ Envelope { payload: command, .. } = Envelope::open(bytes);
+        match socket.map(|it| it.event) {
+            Some(SocketEvent::Heartbeat(_)) => return with_sender("a heartbeat".into(), envelope),
+            Some(SocketEvent::Closed) => {
+                return with_sender("the end of a socket".into(), envelope);
+            }
+            _ => {}
+        }
         let text = self.in_any_version(|it| it.command_text(command).ok()).unwrap_or_else(|| {
             let cause = self.service.command_text(command).err().unwrap_or_default();
             format!("no command: {cause:?}")
@@ -65,6 +75,10 @@ fn with_sender(text: String, Envelope { caller, key, .. }: Envelope<'_>) -> Stri
 
 fn event_text(bytes: &[u8]) -> Option<String> {
     let text = decode::<serde_json::Value>(PrivateEvent::payload_of(bytes)).ok()?.to_string();
+    let text = match PrivateEvent::topic_of(bytes) {
+        [] => text,
+        topic => format!("{text} on {}", String::from_utf8_lossy(topic)),
+    };
     let Some(event) = PrivateEvent::decode(bytes) else { return Some(text) };
     let readers: Vec<_> = event.readers().map(|it| it.escape_ascii().to_string()).collect();
     Some(format!("{text} to [{}]", readers.join(", ")))

@@ -1,18 +1,20 @@
 //! Executes the commands of the log.
 
-use cluster_service::deduplication::{expect_batch, forget_key};
+use cluster_service::deduplication::{admit_opened, expect_batch, forget_key};
 use cluster_service::library::{add_to_counter, propose};
 use cluster_service::{Admission, Cluster, ClusterSessionId};
 use wire::cluster::rules::Signal;
 use wire::counters::table::service::REFUSALS;
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::batch::Batch;
+use wire::numbered::connections::{Socket, SocketEvent, epoch_of};
 use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
-use super::transaction::Handler;
-use crate::codec::Refusal::{self, Forbidden, Invalid, QuotaExceeded, UnknownField};
+use super::transaction::{Handler, Sender};
+use crate::codec::Refusal::{self, Disconnected, Forbidden, Invalid, QuotaExceeded, UnknownField};
+use crate::context::connection::ConnectionId;
 use crate::context::{principal_of, time_of};
 
 impl Runner {
@@ -34,14 +36,22 @@ impl Runner {
             }
             return;
         }
-        let answer = match self.answers.admit_from(cluster, session, message) {
+        if self.watches() && self.hear(cluster, session, message) {
+            return;
+        }
+        let (socket, rest) = self.split(message.get(MARKED_HEADER_LENGTH..).unwrap_or_default());
+        let request = (message, Envelope::decode(rest));
+        let answer = match admit_opened(&mut self.answers, cluster, session, request) {
             Admission::Execute { header, payload } if has_rules => {
                 self.answer.clear();
-                let result = self.execute(cluster, session, payload);
+                let client = (header.client, epoch_of(message));
+                let result = self.execute(cluster, (session, client, socket), payload);
                 // Later rules may accept the command, and a quota may get room. A skipped one keeps
                 // its key, because its repetition would end the members again. So does a failed
                 // one, because its caller relies on that it has had no effect.
-                if let Err(Invalid | UnknownField | Forbidden | QuotaExceeded) = result {
+                if let Err(Invalid | UnknownField | Forbidden | QuotaExceeded | Disconnected) =
+                    result
+                {
                     forget_key(&mut self.answers);
                 }
                 add_to_counter(cluster, REFUSALS, usize::from(result.is_err()));
@@ -69,7 +79,10 @@ impl Runner {
         let has_skips = !self.to_skip.is_empty() || !self.head.skipped.is_empty();
         let mut decoded = std::mem::take(&mut self.decoded);
         let mut commands = (first..).zip(batch.clone()).filter_map(|(position, (_, message))| {
-            let envelope = Envelope::open(message);
+            let (socket, rest) = self.split(message);
+            socket.is_none_or(|it| it.event == SocketEvent::Command).then_some(())?;
+            let envelope =
+                socket.map_or_else(|| Some(Envelope::open(rest)), |_| Envelope::decode(rest))?;
             let principal = envelope.principal(sender)?;
             let is_skipped =
                 has_skips && (!envelope.key.is_empty() || self.to_skip.contains(&position));
@@ -83,20 +96,39 @@ impl Runner {
         self.decoded = decoded;
     }
 
+    /// Takes the prefix of a gateway from the payload of a request.
+    #[inline]
+    fn split<'a>(&self, payload: &'a [u8]) -> (Option<Socket>, &'a [u8]) {
+        if self.head.has_defaults() { Socket::split(payload) } else { (None, payload) }
+    }
+
     fn execute(
         &mut self,
         cluster: &mut Cluster<'_>,
-        session: ClusterSessionId,
+        (session, (client, epoch), socket): (ClusterSessionId, (i64, i64), Option<Socket>),
         command: &[u8],
     ) -> Result<(), Refusal> {
-        let principal = || self.answers.caller().or_else(|| cluster.principal(session));
-        if !self.admits(|| principal().unwrap_or_default()) {
+        let principal =
+            || self.answers.caller().or_else(|| cluster.principal(session)).unwrap_or_default();
+        if !self.admits(principal) || self.is_false_service(principal) {
             return Err(Forbidden);
-        } else if self.is_about_timers(command, || principal().unwrap_or_default()) {
+        } else if self.is_about_timers(command, principal) {
             self.retry_failed_timers(time_of(cluster));
             return Ok(());
         }
-        self.transact(cluster, 0, Handler::Command(session, command))
+        let connection = match socket {
+            Some(Socket { number, .. }) => (number > 0).then_some(ConnectionId(epoch, number)),
+            None => self.answers.caller().is_none().then_some(ConnectionId(epoch, 0)),
+        };
+        let event = socket.map_or(SocketEvent::Command, |it| it.event);
+        if let Some(id) = connection.filter(|_| self.watches()) {
+            self.on_connection(cluster, (session, client), id, event)?;
+        }
+        if event != SocketEvent::Command {
+            return Ok(());
+        }
+        let sender = Sender { session: Some(session), connection };
+        self.transact(cluster, 0, Handler::Command(sender, command))
     }
 
     /// Notes the position that would skip the user's code which runs now.

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_service::StateHasher;
 use serde::{Deserialize, Serialize};
-use wire::cluster::rules::{DISK_FORMAT, FAILURES_FORMAT, FORMAT, RANDOM_FORMAT};
+use wire::cluster::rules::{DEFAULTS_FORMAT, DISK_FORMAT, FAILURES_FORMAT, FORMAT, RANDOM_FORMAT};
 
 use super::choices::LoggedChoices;
+use super::connections::Connections;
 use super::limits::LoggedLimit;
 use super::room::Room;
 use super::timers::Rounds;
 use crate::context::secret::Secret;
+use crate::context::topic_counts::TopicCounts;
 use crate::data::Data;
 
 /// The first record of a snapshot. In format 3 the fields from `format` on are empty, and neither
@@ -50,6 +52,11 @@ pub(super) struct Head {
     pub(super) choices: Option<LoggedChoices>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) room: Room,
+    /// Empty unless the service has `Disconnects`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) connections: Connections,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) topics: TopicCounts,
 }
 
 impl Data for Head {}
@@ -77,6 +84,11 @@ impl Head {
     /// Whether format 8 is in force.
     pub(super) const fn has_random(&self) -> bool {
         self.format >= RANDOM_FORMAT
+    }
+
+    /// Whether format 9 is in force.
+    pub(super) const fn has_defaults(&self) -> bool {
+        self.format >= DEFAULTS_FORMAT
     }
 
     pub(super) fn set_format(&mut self, format: u32) -> Result<(), String> {

@@ -2,14 +2,17 @@
 
 mod background;
 pub(crate) mod choices;
+mod connections;
 mod conversion;
 mod copies;
 mod describe;
+mod disconnects;
 mod disk;
 mod events;
 mod head;
 mod limits;
 mod migration;
+mod offers;
 mod preparation;
 mod releases;
 mod room;
@@ -27,7 +30,7 @@ use cluster_service::disk::{Store, Visit};
 use cluster_service::library::{set_counter, set_table_sizes};
 use cluster_service::managed::{HandlerMark, Managed, ReleaseState, Usage};
 use cluster_service::{
-    Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
+    CloseReason, Cluster, ClusterSessionId, ClusteredService, Deduplication, DeduplicationLimits,
     LeadershipTerm, Outbox, Payload, Query, QueryError, SnapshotWriter, Step, TimerId,
 };
 use runtime::{Nanos, Now, Work};
@@ -79,6 +82,10 @@ struct Runner {
     quotas: Option<[u64; 2]>,
     /// Whether the rules in force can answer `Err`, and undo such a command.
     undoes_err: bool,
+    /// The name of the field with which those rules ask to be told of disconnects.
+    disconnects: Option<&'static str>,
+    /// The principal of the service whose offer is executed.
+    offerer: String,
     warning: Option<String>,
     disk: Disk,
     /// The rest of a snapshot that is written between events.
@@ -153,9 +160,19 @@ impl<S: Service> ClusteredService for Typed<S> {
         session: Option<ClusterSessionId>,
         message: &[u8],
     ) {
-        if let Some(session) = session {
-            self.runner.on_message(cluster, session, message);
+        match session {
+            Some(session) => self.runner.on_message(cluster, session, message),
+            None => self.runner.on_offer(cluster, message),
         }
+    }
+
+    fn on_session_close(
+        &mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        reason: CloseReason,
+    ) {
+        self.runner.on_session_close(cluster, session, reason);
     }
 
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
@@ -257,6 +274,8 @@ impl Runner {
             options: Options::default(),
             quotas: None,
             undoes_err: false,
+            disconnects: None,
+            offerer: String::new(),
             warning: None,
             disk: Disk::default(),
             unwritten: VecDeque::new(),
@@ -351,6 +370,10 @@ impl Managed for Runner {
 
     fn look_ahead(&mut self, sender: &[u8], position: i64, batch: &Batch<'_>) {
         self.decode_ahead(sender, position, batch);
+    }
+
+    fn expect_offer(&mut self, service_id: i32) {
+        self.offerer = format!("{}{service_id}", offers::PRINCIPAL_PREFIX);
     }
 
     fn propagate_panics(&mut self) {
@@ -448,6 +471,14 @@ impl Managed for Runner {
 
     fn shows_all_events(&self, principal: &[u8]) -> bool {
         str::from_utf8(principal).is_ok_and(|it| self.service.shows_all_events(it))
+    }
+
+    fn value_of_row(&self, table: &str, key: &str) -> Result<String, String> {
+        self.find_value(table, key)
+    }
+
+    fn is_public_topic(&self, topic: &str) -> bool {
+        self.service.has_public_topic(topic)
     }
 
     fn read_tables(

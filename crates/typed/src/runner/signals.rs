@@ -9,7 +9,8 @@ use super::Runner;
 
 impl Runner {
     /// The leader's proposal reaches the log, so each later program knows how that began.
-    pub(super) fn on_new_term(&self, cluster: &mut Cluster<'_>) {
+    pub(super) fn on_new_term(&mut self, cluster: &mut Cluster<'_>) {
+        self.restart_timeouts(cluster);
         if self.head.rules == 0 {
             propose(cluster, self.own_beginning());
         }

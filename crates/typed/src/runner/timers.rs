@@ -14,7 +14,7 @@ use crate::codec::Refusal;
 use crate::context::{ticks_per_milli, time_of};
 
 /// A timer event has this many bytes in the log, so each of its timers has a position of its own.
-const TIMERS_PER_EVENT: i64 = 64;
+pub(super) const TIMERS_PER_EVENT: i64 = 64;
 const EVENTS_PER_ROUND_MAX: u32 = 1_024;
 /// A round may take this many milliseconds longer than the quickest one. Commands wait that long.
 const ROUND_MS: i64 = 60;
@@ -52,7 +52,8 @@ impl Runner {
     pub(super) fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
         match Alarm::of(timer.0).filter(|_| self.head.rules > 0) {
             Some(Alarm::First) => self.on_alarm(cluster),
-            Some(Alarm::More(_)) => self.fire_due(cluster),
+            Some(Alarm::More(_)) => self.fire_due(cluster, TIMERS_PER_EVENT),
+            Some(Alarm::Connections) => self.check_connections(cluster),
             None if Signal::of(timer.0).is_some() => {
                 return cluster.fail("another service wraps `Typed`: give it to the node itself");
             }
@@ -63,7 +64,7 @@ impl Runner {
     }
 
     fn on_alarm(&mut self, cluster: &mut Cluster<'_>) {
-        self.fire_due(cluster);
+        self.fire_due(cluster, TIMERS_PER_EVENT);
         let time = time_of(cluster);
         let has_more = self.service.next_timer().is_some_and(|it| it.0 <= time);
         self.head.rounds =
@@ -74,9 +75,9 @@ impl Runner {
         self.head.alarm = None;
     }
 
-    fn fire_due(&mut self, cluster: &mut Cluster<'_>) {
+    pub(super) fn fire_due(&mut self, cluster: &mut Cluster<'_>, count_max: i64) {
         let time = time_of(cluster);
-        for offset in (0..TIMERS_PER_EVENT).rev() {
+        for offset in (0..count_max).rev() {
             let Some((_, field)) = self.service.next_timer().filter(|it| it.0 <= time) else {
                 break;
             };

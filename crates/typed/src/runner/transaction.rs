@@ -11,12 +11,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use cluster_service::library::{add_to_counter, on_failed_handler, reborrow};
 use cluster_service::managed::panic_text;
 use cluster_service::outbox::transaction as reports;
-use cluster_service::{Cluster, ClusterSessionId, Outbox};
+use cluster_service::{Cluster, ClusterSessionId, Deduplication, Outbox};
 use wire::counters::table::service::FAILED_HANDLERS;
 
 use super::Runner;
 use crate::codec::Refusal;
-use crate::context::{Scope, time_of};
+use crate::context::connection::ConnectionId;
+use crate::context::{Scope, ticks_per_milli};
 use crate::service::decoded::Decoded;
 use crate::service::rules::{Rules, SavedRebuilt};
 use crate::state::Saved;
@@ -35,9 +36,16 @@ const REBUILD_COST: usize = 16;
 /// A call of the user's code that may change the state.
 #[derive(Clone, Copy)]
 pub(super) enum Handler<'a> {
-    Command(ClusterSessionId, &'a [u8]),
+    Command(Sender, &'a [u8]),
     /// The next timer of the field with this index.
     Timer(usize),
+}
+
+/// Where a command comes from. The offer of another service has no session.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sender {
+    pub(super) session: Option<ClusterSessionId>,
+    pub(super) connection: Option<ConnectionId>,
 }
 
 /// The handlers since the checkpoint.
@@ -59,6 +67,7 @@ pub(super) struct Run {
 }
 
 struct Done {
+    /// In the unit of the log.
     time: i64,
     position: i64,
     /// Without the bytes of its command.
@@ -101,7 +110,7 @@ impl Run {
 
     fn add(&mut self, handler: Handler<'_>, principal: &[u8], (time, position): (i64, i64)) {
         let (handler, command) = match handler {
-            Handler::Command(session, bytes) => (Handler::Command(session, &[]), bytes),
+            Handler::Command(sender, bytes) => (Handler::Command(sender, &[]), bytes),
             Handler::Timer(field) => (Handler::Timer(field), &[][..]),
         };
         let [principal, command] = [principal, command].map(|bytes| {
@@ -127,8 +136,14 @@ impl Handler<'_> {
         Ok(())
     }
 
-    const fn session(self) -> Option<ClusterSessionId> {
-        if let Self::Command(session, _) = self { Some(session) } else { None }
+    const fn sender(self) -> Option<Sender> {
+        if let Self::Command(sender, _) = self { Some(sender) } else { None }
+    }
+
+    /// What takes the place of the session's principal.
+    #[inline]
+    fn caller<'a>(self, answers: &'a Deduplication, offerer: &'a str) -> Option<&'a [u8]> {
+        self.sender()?.session.map_or(Some(offerer.as_bytes()), |_| answers.caller())
     }
 }
 
@@ -146,20 +161,22 @@ impl Runner {
         let position = cluster.position().0 - offset;
         let mut result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
             this.begin_transaction(cluster);
-            let (session, is_exact) = (handler.session(), this.head.is_activated());
+            let Sender { session, connection } = handler.sender().unwrap_or_default();
             let Self { service, outbox, effects, answer, options, answers, head, decoded, .. } =
                 this;
-            let (cluster, caller) = (reborrow(cluster), session.and_then(|_| answers.caller()));
-            let repeated_time = None;
+            let (cluster, caller) = (reborrow(cluster), handler.caller(answers, &this.offerer));
+            let (repeated_time, is_exact) = (None, head.is_activated());
             let scope = Scope {
                 cluster,
                 session,
+                connection,
                 caller,
                 outbox,
                 options,
                 effects,
                 repeated_time,
                 draws: head.secret.draws(position),
+                topics: &head.topics,
                 is_exact,
                 is_strict: head.choices.is_some(),
             };
@@ -167,7 +184,7 @@ impl Runner {
         })?;
         let is_err = self.undoes_err && self.effects.has_answered_err && !self.effects.wants_undo;
         let (is_undone, is_command) =
-            (is_err || self.effects.wants_undo, handler.session().is_some());
+            (is_err || self.effects.wants_undo, handler.sender().is_some());
         if before.is_some_and(|it| !self.admits_growth(it, is_command, is_undone)) {
             result = Err(Refusal::QuotaExceeded);
         } else if !is_undone {
@@ -245,8 +262,8 @@ impl Runner {
     #[inline]
     fn begin_transaction(&mut self, cluster: &Cluster<'_>) {
         let Self { run, effects, .. } = self;
-        if run.debt == 0 || run.done.first().is_some_and(|it| time_of(cluster) - it.time >= RUN_MS)
-        {
+        let is_old = |it: &Done| cluster.time() - it.time >= RUN_MS * ticks_per_milli(cluster);
+        if run.debt == 0 || run.done.first().is_some_and(is_old) {
             effects.reports.clear();
             run.begin(&mut *self.service, self.undoes_err);
         }
@@ -260,15 +277,16 @@ impl Runner {
         reports::commit(&mut self.outbox, cluster);
         let mut start = 0;
         for &end in &self.effects.event_ends {
+            self.head.topics.count(&mut self.effects.bytes[start..end]);
             let _checked = cluster.emit(&self.effects.bytes[start..end]);
             start = end;
         }
         let length = if let Handler::Command(_, bytes) = handler { bytes.len() } else { 0 };
         self.run.debt = self.run.debt.saturating_sub(SHARE_BYTES + length);
         if self.run.debt > 0 {
-            let principal = |it| self.answers.caller().or_else(|| cluster.principal(it));
-            let principal = handler.session().and_then(principal).unwrap_or_default();
-            self.run.add(handler, principal, (time_of(cluster), position));
+            let of_session = || cluster.principal(handler.sender()?.session?);
+            let principal = handler.caller(&self.answers, &self.offerer).or_else(of_session);
+            self.run.add(handler, principal.unwrap_or_default(), (cluster.time(), position));
         }
     }
 
@@ -291,20 +309,22 @@ impl Runner {
         // What these handlers have sent and emitted stays, and must not be done twice.
         let (mut outbox, mut answer) = (Outbox::default(), Vec::new());
         for Done { time, position, mut handler, principal, command } in run.done.drain(..) {
-            if let Handler::Command(session, _) = handler {
-                handler = Handler::Command(session, &run.bytes[command]);
+            if let Handler::Command(sender, _) = handler {
+                handler = Handler::Command(sender, &run.bytes[command]);
             }
             effects.event_ends.clear();
             answer.clear();
             let scope = Scope {
                 cluster: reborrow(cluster),
                 session: None,
+                connection: handler.sender().and_then(|it| it.connection),
                 caller: Some(&run.bytes[principal]),
                 outbox: &mut outbox,
                 options,
                 effects,
                 repeated_time: Some(time),
                 draws: head.secret.draws(position),
+                topics: &head.topics,
                 is_exact,
                 is_strict: head.choices.is_some(),
             };

@@ -1,17 +1,22 @@
 //! [`Declared`]: the constants with which a version chooses its behaviour.
 
+use std::any::Any;
 use std::panic::catch_unwind;
 
 use wire::cluster::rules::Choices;
 
+use super::rules::Rules;
 use super::{Service, ask_may_receive};
 use crate::data::Data as _;
+use crate::state::connections::Disconnects;
 
 /// What the program says about a version.
 #[derive(Clone, Copy)]
 pub(crate) struct Declared {
     pub(crate) err_keeps_changes: Option<bool>,
     pub(crate) admits_users: bool,
+    admits_services: bool,
+    has_disconnects: fn() -> bool,
     pub(crate) answers_result: bool,
     lacks_may_receive: fn() -> bool,
 }
@@ -21,6 +26,8 @@ impl Declared {
         Self {
             err_keeps_changes: S::ERR_KEEPS_CHANGES,
             admits_users: S::ADMITS_USERS,
+            admits_services: S::ADMITS_SERVICES,
+            has_disconnects: has_disconnects::<S>,
             answers_result: S::Answer::IS_ERR.is_some(),
             lacks_may_receive: lacks_may_receive::<S>,
         }
@@ -28,11 +35,14 @@ impl Declared {
 
     pub(crate) fn choices(self) -> Choices {
         let err_keeps_changes = self.err_keeps_changes.unwrap_or(false);
-        Choices { err_keeps_changes, admits_users: self.admits_users }
+        let Self { admits_users, admits_services, .. } = self;
+        Choices { err_keeps_changes, admits_users, admits_services }
     }
 
-    pub(crate) const fn sets_a_constant(self) -> bool {
-        self.err_keeps_changes.is_some() || self.admits_users
+    /// Whether the version would behave otherwise before format 9.
+    pub(crate) fn needs_defaults(self) -> bool {
+        let has_choices = self.err_keeps_changes.is_some() || self.choices() != Choices::default();
+        has_choices || self.answers_result || (self.has_disconnects)()
     }
 
     pub(crate) fn check_receivers(self, rules: u32) -> Result<(), String> {
@@ -44,6 +54,18 @@ impl Declared {
              Service::may_receive (docs/services/reports.md)"
         ))
     }
+}
+
+/// Whether a service asks to be told of disconnects.
+#[must_use]
+pub fn has_disconnects<S: Service>() -> bool {
+    disconnects_of(&S::default()).is_some()
+}
+
+/// The name of the field with which a service asks to be told of disconnects.
+pub(crate) fn disconnects_of(service: &dyn Rules) -> Option<&'static str> {
+    let mut fields = service.fields().into_iter();
+    fields.find(|(_, it)| (*it as &dyn Any).is::<Disconnects>()).map(|(name, _)| name)
 }
 
 fn lacks_may_receive<S: Service>() -> bool {

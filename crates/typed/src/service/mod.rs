@@ -2,16 +2,20 @@
 
 pub(crate) mod declared;
 pub(crate) mod decoded;
+pub(crate) mod question;
 pub(crate) mod rules;
+pub(crate) mod topic;
 pub(crate) mod versions;
 
 use std::cell::Cell;
 
+use self::question::{QueryAnswerOf, QueryOf, Question};
 use self::versions::Previous;
 use crate::context::options::Options;
 use crate::context::{Context, QueryContext};
 use crate::data::Data;
 use crate::state::State;
+use crate::state::json_rows::Rows;
 use crate::state::lookahead::Lookahead;
 
 thread_local! {
@@ -28,9 +32,10 @@ thread_local! {
 pub trait Service: State {
     /// What changes the state, through the log.
     type Command: Data;
-    /// What reads the state, on any member.
-    type Query: Data;
-    /// The answer to either.
+    /// What reads the state, on any member. With [`WithAnswer`](crate::WithAnswer), it has answers
+    /// of its own type.
+    type Query: Question<Self::Answer>;
+    /// The answer to a command, and by default to a query.
     type Answer: Data;
 
     /// The version of these rules, from 1. Raise it with each change of types, behaviour or
@@ -54,12 +59,17 @@ pub trait Service: State {
     /// read the feed (docs/operating/users.md). A change takes effect only with higher `RULES`.
     const ADMITS_USERS: bool = false;
 
+    /// Whether what another service of the cluster offers is executed as a command, with the
+    /// principal `service:` and that service's id (docs/services/several.md). A change takes effect
+    /// only with higher `RULES`.
+    const ADMITS_SERVICES: bool = false;
+
     /// Executes a command. An answer that is an `Err` undoes it, and so do a panic and
     /// [`Context::undo`].
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Self::Command) -> Self::Answer;
 
     /// Answers a query. It sees every command that was answered before it was sent.
-    fn query(&self, context: &QueryContext<'_>, query: Self::Query) -> Self::Answer;
+    fn query(&self, context: &QueryContext<'_>, query: QueryOf<Self>) -> QueryAnswerOf<Self>;
 
     /// Names the rows that a command will read, so that those of several commands are fetched at
     /// once (docs/services/look-ahead.md). It sees an earlier state, and changes no result.
@@ -97,6 +107,22 @@ pub trait Service: State {
     /// feed does first (docs/services/feed.md).
     fn may_copy(&self, principal: &str, table: &str) -> bool {
         let _ = (principal, table);
+        false
+    }
+
+    /// Whether anyone on the network may get the events of this [topic](Context::topic), so that
+    /// an operator can send them by multicast (docs/services/multicast.md). It is part of the
+    /// rules.
+    #[must_use]
+    fn is_public_topic(topic: &str) -> bool {
+        let _ = topic;
+        false
+    }
+
+    /// Adds the rows with which a late subscriber of a topic begins, such as the levels of an order
+    /// book (docs/services/topics.md). Returns false if this client may not have them.
+    fn copy_topic(&self, principal: &str, topic: &str, rows: &mut Rows<'_>) -> bool {
+        let _ = (principal, topic, rows);
         false
     }
 

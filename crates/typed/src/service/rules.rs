@@ -14,7 +14,9 @@ use crate::context::{Context, QueryContext, Scope};
 use crate::data::Data as _;
 use crate::data::schema::{Schema, Types};
 use crate::service::decoded::{Decoded, ignoring_panics};
+use crate::service::question::{QueryAnswerOf, QueryOf};
 use crate::service::{Service, ask_may_receive};
+use crate::state::json_rows::Rows;
 use crate::state::{self, Part, Saved, Stored};
 
 /// After [`Refusal::UnknownField`], the answer has the path of that field.
@@ -108,6 +110,8 @@ pub(crate) trait Rules: Any + Send {
     fn shows_feed(&self, principal: &str) -> bool;
     fn shows_all_events(&self, principal: &str) -> bool;
     fn shows_table(&self, principal: &str, table: &str) -> bool;
+    fn has_public_topic(&self, topic: &str) -> bool;
+    fn rows_of_topic(&self, principal: &str, topic: &str, rows: &mut Rows<'_>) -> bool;
     /// The earliest deadline, and the index of its field.
     fn next_timer(&self) -> Option<(i64, usize)>;
     fn failed_timer_count(&self) -> usize;
@@ -179,7 +183,7 @@ impl<S: Service> Rules for S {
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String> {
         let text = match query.strip_prefix(EXPLAIN_COMMAND) {
             Some(command) => explain::<S::Command>(command, is_exact),
-            None => explain::<S::Query>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
+            None => explain::<QueryOf<S>>(query.strip_prefix(EXPLAIN_QUERY)?, is_exact),
         };
         Some(text.unwrap_or_default())
     }
@@ -188,8 +192,9 @@ impl<S: Service> Rules for S {
         let types = &mut Types::default();
         let messages = [
             S::Command::json_schema_of_type(types),
-            S::Query::json_schema_of_type(types),
+            QueryOf::<S>::json_schema_of_type(types),
             S::Answer::json_schema_of_type(types),
+            QueryAnswerOf::<S>::json_schema_of_type(types),
         ];
         let event = if event_codec == Codec::Json { S::json_schema_of_events(types) } else { None };
         describe_types(messages, event, types)
@@ -209,6 +214,14 @@ impl<S: Service> Rules for S {
 
     fn shows_table(&self, principal: &str, table: &str) -> bool {
         self.may_copy(principal, table)
+    }
+
+    fn has_public_topic(&self, topic: &str) -> bool {
+        S::is_public_topic(topic)
+    }
+
+    fn rows_of_topic(&self, principal: &str, topic: &str, rows: &mut Rows<'_>) -> bool {
+        self.copy_topic(principal, topic, rows)
     }
 
     fn next_timer(&self) -> Option<(i64, usize)> {
@@ -318,16 +331,17 @@ impl<S: Service> Rules for S {
     }
 
     fn query_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode_data::<S::Query>(bytes).map(|it| text(&it))
+        decode_data::<QueryOf<S>>(bytes).map(|it| text(&it))
     }
 
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String> {
-        decode_data::<S::Answer>(bytes).map(|it| text(&it))
+        let of_query = |_| decode_data::<QueryAnswerOf<S>>(bytes).map(|it| text(&it));
+        decode_data::<S::Answer>(bytes).map(|it| text(&it)).or_else(of_query)
     }
 }
 
 fn describe_types(
-    [command, query, answer]: [Schema; 3],
+    [command, query, answer, query_answer]: [Schema; 4],
     event: Option<Schema>,
     types: &Types,
 ) -> String {
@@ -335,6 +349,7 @@ fn describe_types(
         "command": command,
         "query": query,
         "answer": answer,
+        "query_answer": query_answer,
         "event": event,
         "schemas": types.schemas,
     });

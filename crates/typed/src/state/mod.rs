@@ -1,6 +1,6 @@
 //! [`State`], and what it needs of its fields.
 
-pub(crate) mod digits;
+pub(crate) mod connections;
 pub(crate) mod disk;
 pub(crate) mod indexed;
 pub(crate) mod json_rows;

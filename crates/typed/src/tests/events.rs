@@ -49,11 +49,14 @@ impl<T: Data> ClusteredService for Probe<T> {
         let (mut outbox, mut effects) = (Outbox::default(), Effects::default());
         let options = Options { report_codec: Codec::Json, ..Options::default() };
         let secret = crate::context::secret::Secret::default();
+        let topics = Default::default();
         let mut context = Context::<Sender<T>>::new(Scope {
             draws: secret.draws(0),
             cluster: cluster_service::library::reborrow(cluster),
             session,
             outbox: &mut outbox,
+            connection: None,
+            topics: &topics,
             caller: None,
             options: &options,
             effects: &mut effects,

@@ -1,5 +1,6 @@
 //! Tests of the derive macro together with the code that it calls.
 
+mod connections;
 mod declarations;
 mod edits;
 mod events;

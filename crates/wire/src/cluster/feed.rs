@@ -111,7 +111,14 @@ messages! {
         /// consensus module: has these, joined by commas, and an endpoint of this machine.
         FeedSources = 1803 { stream_id: i32 } [own_endpoint, endpoints]
         /// The payload of a gateway's query, and of its answer.
-        ServiceTraits = 1804 { magic: i64, is_typed: bool, accepts_callers: bool, is_gateway: bool }
+        ServiceTraits = 1804 {
+            magic: i64,
+            is_typed: bool,
+            accepts_callers: bool,
+            is_gateway: bool,
+            /// Whether requests may name a [`Socket`](crate::numbered::connections::Socket).
+            knows_sockets: bool = false,
+        }
     }
 }
 

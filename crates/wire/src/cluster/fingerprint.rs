@@ -23,6 +23,8 @@ messages! {
             keep_snapshots: i32 = 0,
             /// For how many seconds all members have known the next format.
             waited_s: i32 = 0,
+            /// How many services the leader has; 0 before format 9.
+            service_count: i32 = 0,
         }
         /// An entry of the log: the hash that a quorum had at the last marker.
         #[derive(Hash)]
@@ -81,10 +83,11 @@ messages! {
             released_build: i64,
             format: i32,
             is_of_shutdown: bool,
-            /// This field and the next two are those of the last marker.
+            /// This field and the next three are those of the last marker.
             revision: i32 = 0,
             keep_snapshots: i32 = 0,
             waited_s: i32 = 0,
+            service_count: i32 = 0,
         }
         /// Handlers that have panicked before a marker. A service sends it to its consensus module
         /// before its vote. In the log it precedes the fingerprint, and binds every program.
@@ -108,7 +111,8 @@ impl Marker {
     #[must_use]
     pub const fn of_format(format: i32) -> Self {
         let (holds, precedes_shutdown, revision) = (false, false, revision_of(format));
-        Self { format, holds, precedes_shutdown, revision, keep_snapshots: 0, waited_s: 0 }
+        let (keep_snapshots, waited_s, service_count) = (0, 0, 0);
+        Self { format, holds, precedes_shutdown, revision, keep_snapshots, waited_s, service_count }
     }
 }
 

@@ -8,6 +8,7 @@
 use alloc::vec::Vec;
 
 use super::feed::{HEADER_LENGTH, Mark};
+use super::topics::{TopicEvent, TopicFilter};
 
 const MARK: &[u8] = b"\x03\xc7reader";
 const SALT_LENGTH: usize = 4;
@@ -23,7 +24,7 @@ pub const FOR_GATEWAY: &[u8] = b"readers";
 #[non_exhaustive]
 pub struct PrivateEvent<'a> {
     readers: &'a [u8],
-    /// What the readers get.
+    /// What the readers get. It may begin with a topic.
     pub payload: &'a [u8],
 }
 
@@ -58,10 +59,18 @@ impl<'a> PrivateEvent<'a> {
         Some(Self { readers: &names[..end], payload: &names[end + 1..] })
     }
 
-    /// The payload of an event of either kind.
+    /// The payload of an event of any kind, without readers and topic.
     #[must_use]
     pub fn payload_of(event: &'a [u8]) -> &'a [u8] {
-        Self::decode(event).map_or(event, |it| it.payload)
+        let rest = Self::decode(event).map_or(event, |it| it.payload);
+        TopicEvent::decode(rest).map_or(rest, |it| it.payload)
+    }
+
+    /// The topic of an event of any kind; empty if it has none.
+    #[must_use]
+    pub fn topic_of(event: &'a [u8]) -> &'a [u8] {
+        let rest = Self::decode(event).map_or(event, |it| it.payload);
+        TopicEvent::decode(rest).map_or(&[], |it| it.topic)
     }
 
     /// The principals that it names.
@@ -76,51 +85,81 @@ impl<'a> PrivateEvent<'a> {
     }
 }
 
-/// Which private events a consumer gets.
+/// Which events a consumer may get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reader {
-    /// Those that name this principal.
+    /// Of the private ones, those that name this principal.
     Named(Vec<u8>),
     /// All of them.
     All,
     /// All of them with their readers, in order to select for its callers.
     Gateway,
+    /// Only those of public topics, which multicast carries.
+    Public,
 }
 
 impl Reader {
-    /// What this reader gets of a stored event.
+    /// What this reader gets of a stored event, in two parts. With `topics` it gets only the events
+    /// of these, and sees the topic of each.
+    #[inline]
     #[must_use]
-    pub fn view<'a>(&self, event: &'a [u8]) -> Option<&'a [u8]> {
-        match (self, PrivateEvent::decode(event)) {
-            (Self::Gateway, _) | (_, None) => Some(event),
-            (Self::Named(name), Some(private)) if private.readers().all(|it| it != name) => None,
-            (_, Some(private)) => Some(private.payload),
-        }
+    pub fn view<'a>(&self, event: &'a [u8], topics: Option<&TopicFilter>) -> Option<[&'a [u8]; 2]> {
+        let private = PrivateEvent::decode(event);
+        let rest = private.map_or(event, |it| it.payload);
+        let on_topic = TopicEvent::decode(rest);
+        let body = match topics {
+            Some(topics) => topics.admits(on_topic.map_or(&[], |it| it.topic)).then_some(rest)?,
+            None => on_topic.map_or(rest, |it| it.payload),
+        };
+        let readers = match (self, private) {
+            (Self::Public, _) if private.is_some() || on_topic?.number == 0 => return None,
+            (Self::Named(name), Some(it)) if it.readers().all(|it| it != name) => return None,
+            (Self::Gateway, _) => &event[..event.len() - rest.len()],
+            _ => &[],
+        };
+        Some([readers, body])
     }
 
-    /// Writes the events of a page that this reader gets. Returns false if none of the `stored`
-    /// events is private, so that the page can be sent as it is.
-    pub fn select(&self, stored: &[u8], target: &mut Vec<u8>) -> bool {
-        if split(stored).all(|(_, event)| PrivateEvent::decode(event).is_none()) {
-            return false;
-        }
+    /// Writes the events of a page that this reader gets, after `left_out` earlier ones that it
+    /// does not get. Returns whether it gets any.
+    pub fn select(
+        &self,
+        (mut left_out, stored): (u32, &[u8]),
+        topics: Option<&TopicFilter>,
+        target: &mut Vec<u8>,
+    ) -> bool {
         target.clear();
-        let (mut events, mut left_out) = (split(stored).peekable(), 0_u32);
+        let (mut events, mut has_any) = (split(stored).peekable(), false);
         while let Some((header, event)) = events.next() {
-            let view = self.view(event);
+            let view = self.view(event, topics);
             if view.is_none() && events.peek().is_some() {
                 left_out += 1;
                 continue;
             }
-            let length = view.and_then(|it| it.len().try_into().ok()).unwrap_or(HIDDEN);
+            let length = view.and_then(|[one, other]| (one.len() + other.len()).try_into().ok());
             target.extend_from_slice(&core::mem::take(&mut left_out).to_le_bytes());
-            target.extend_from_slice(&length.to_le_bytes());
+            target.extend_from_slice(&length.unwrap_or(HIDDEN).to_le_bytes());
             target.extend_from_slice(&header[4..]);
-            target.extend_from_slice(view.unwrap_or_default());
+            view.into_iter().flatten().for_each(|part| target.extend_from_slice(part));
+            has_any |= view.is_some();
         }
-        true
+        has_any
     }
+}
+
+/// Whether no stored event has readers or a topic, so that each consumer of all can get the page as
+/// it is.
+#[must_use]
+pub fn are_plain(stored: &[u8]) -> bool {
+    split(stored).all(|(_, event)| PrivateEvent::payload_of(event).len() == event.len())
+}
+
+/// The end of the stored events that follow `start`.
+#[must_use]
+pub fn end_of(start: Mark, stored: &[u8]) -> Mark {
+    let last = (start.number + 1..).zip(split(stored)).last();
+    last.and_then(|(number, (header, _))| Mark::stored(number, header)).unwrap_or(start)
 }
 
 /// The header and the bytes of each stored event.
@@ -173,7 +212,7 @@ mod tests {
         let (mut end, mut stored, mut page) = (Mark::default(), Vec::new(), Vec::new());
         events.iter().for_each(|it| end.append(7, it, &mut stored));
         for (reader, expected) in [(Reader::Named("ann".into()), "23"), (Reader::All, "1234")] {
-            assert!(reader.select(&stored, &mut page));
+            assert!(reader.select((0, &stored), None, &mut page));
             let (mut mark, mut rest, mut read) = (Mark::default(), &page[..], Vec::new());
             while let Some(event) = take_selected(&mut mark, &mut rest) {
                 assert!(event.is_none_or(|it| i64::from(it[0] - b'0') == mark.number));

@@ -22,7 +22,7 @@ pub const RANDOM_FORMAT: u32 = 8;
 pub const DEFAULTS_FORMAT: u32 = 9;
 /// Raise this with each change of what format 9 stores or computes, until its sample data is
 /// committed. A build refuses the logs and snapshots of any other revision.
-const DEFAULTS_REVISION: i32 = 3;
+const DEFAULTS_REVISION: i32 = 4;
 /// How many [`Signal::Secret`]s make a new secret.
 pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them
@@ -160,19 +160,24 @@ pub struct Choices {
     pub err_keeps_changes: bool,
     /// Whether end users may call the service.
     pub admits_users: bool,
+    /// Whether the service executes what other services offer.
+    pub admits_services: bool,
 }
 
 impl Choices {
     /// 0 for the defaults.
     #[must_use]
     pub const fn bits(self) -> i32 {
-        self.err_keeps_changes as i32 | (self.admits_users as i32) << 1
+        self.err_keeps_changes as i32
+            | (self.admits_users as i32) << 1
+            | (self.admits_services as i32) << 2
     }
 
     /// The reverse of [`Choices::bits`].
     #[must_use]
     pub const fn of_bits(bits: i32) -> Self {
-        Self { err_keeps_changes: bits & 1 != 0, admits_users: bits & 2 != 0 }
+        let (admits_users, admits_services) = (bits & 2 != 0, bits & 4 != 0);
+        Self { err_keeps_changes: bits & 1 != 0, admits_users, admits_services }
     }
 }
 
@@ -308,6 +313,8 @@ pub enum Alarm {
     First,
     /// More are due than one alarm fires. The number only tells such alarms apart.
     More(u32),
+    /// Connections may have been silent for too long.
+    Connections,
 }
 
 impl Alarm {
@@ -316,6 +323,7 @@ impl Alarm {
     pub const fn id(self) -> i64 {
         match self {
             Self::First => id_of(0, 0),
+            Self::Connections => id_of(0, 1),
             Self::More(number) => id_of(7, number as i64),
         }
     }
@@ -323,7 +331,7 @@ impl Alarm {
     /// `None` for other timers.
     #[must_use]
     pub fn of(id: i64) -> Option<Self> {
-        [Self::First, Self::More(id as u32)].into_iter().find(|it| it.id() == id)
+        [Self::First, Self::Connections, Self::More(id as u32)].into_iter().find(|it| it.id() == id)
     }
 }
 

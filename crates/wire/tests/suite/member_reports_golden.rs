@@ -14,6 +14,7 @@ use coracle_wire::cluster::query::load::QueryLoad;
 use coracle_wire::cluster::repair::RepairMessage;
 use coracle_wire::cluster::rules::{ReleaseMessage, RulesMessage};
 use coracle_wire::cluster::state_hash::StateHashMessage;
+use coracle_wire::cluster::topics;
 
 fn assert_fields(file: &str, decode: impl Fn(&[u8]) -> String) {
     for line in file.lines().skip(1) {
@@ -88,6 +89,9 @@ fn the_messages_about_the_files_of_a_snapshot_are_decoded_to_their_fields() {
 #[test]
 fn the_messages_of_a_feed_are_decoded_to_their_fields() {
     assert_fields(include_str!("data/feed.txt"), |it| format!("{:?}", FeedMessage::decode(it)));
+    assert_fields(include_str!("data/topics.txt"), |it| {
+        format!("{:?}", topics::TopicMessage::decode(it))
+    });
 }
 
 #[test]

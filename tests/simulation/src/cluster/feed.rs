@@ -2,9 +2,12 @@
 //! its count and hash at each event of the log, so event N must be the committed state N.
 
 use client::Handle;
-use cluster_client::{Config, FeedEvent, FeedPlace, FixedCredentials, QueryClient, QueryOptions};
+use cluster_client::{
+    Config, FeedEvent, FeedPlace, FixedCredentials, QueryClient, QueryOptions, Subscriber,
+};
 use runtime::random::Rng;
 use runtime::{Nanos, Now, Work};
+use wire::cluster::topics::TopicFilter;
 use wire::counters::table::service::{FEED_GAPS, FEED_LOST, FEED_OLDEST};
 
 use super::node::DRIVER_DIRECTORY;
@@ -34,6 +37,9 @@ pub(super) struct Consumers {
     client: Asker,
     /// For each: its open query with the place, and when it may send the next.
     reads: [(Option<(i64, FeedPlace)>, Nanos); 2],
+    /// Whether the first one subscribes, and its subscriber once it knows its place.
+    subscribes: bool,
+    subscriber: Option<Subscriber>,
 }
 
 impl Consumers {
@@ -43,11 +49,12 @@ impl Consumers {
         options.timeout = Nanos::MAX;
         let credentials = Box::new(FixedCredentials(secret.to_vec()));
         let client = QueryClient::connect(&config, options, credentials, handle, now);
-        Self::new(Asker::Client(Box::new(client.expect("the plan has valid endpoints"))), now)
+        let client = Asker::Client(Box::new(client.expect("the plan has valid endpoints")));
+        Self { subscribes: options.client_id % 2 == 0, ..Self::new(client, now) }
     }
 
     pub(super) const fn new(client: Asker, now: Now) -> Self {
-        Self { client, reads: [(None, now.mono); 2] }
+        Self { client, reads: [(None, now.mono); 2], subscribes: false, subscriber: None }
     }
 
     /// Returns `None` if the client has lost its driver.
@@ -62,10 +69,23 @@ impl Consumers {
                 continue;
             }
             let place = [stored, FeedPlace::after(rng.below(stored.number() + 1))][index];
-            *open = Some((self.client.submit(&place.query(), now)?, place));
-            *at = now.mono + Nanos::from_millis(rng.below(PAUSES_MS[index]).cast_signed());
+            let new = || Subscriber::new(1, TopicFilter::default(), stored, false);
+            let is_pushed = index == 0 && self.subscribes;
+            let query = match is_pushed {
+                true => self.subscriber.get_or_insert_with(new).query()?,
+                false => place.query(),
+            };
+            *open = Some((self.client.submit(&query, now)?, place));
+            // A subscriber that pauses for longer than its lease has to begin anew.
+            let pause_ms = if is_pushed && rng.chance(0.02) { 3_000 } else { PAUSES_MS[index] };
+            *at = now.mono + Nanos::from_millis(rng.below(pause_ms).cast_signed());
         }
         let work = self.client.poll(now, |id, answer| {
+            if let Some(subscriber) = &mut self.subscriber
+                && (id < 0 || self.reads[0].0.take_if(|open| open.0 == id).is_some())
+            {
+                return oracle.on_pushed(subscriber, id < 0, answer.map(|it| it.1));
+            }
             let index = usize::from(self.reads[0].0.is_none_or(|open| open.0 != id));
             let Some((_, mut place)) = self.reads[index].0.take() else { return };
             let after = place.number();
@@ -80,6 +100,24 @@ impl Consumers {
 }
 
 impl Oracle {
+    fn on_pushed(
+        &mut self,
+        subscriber: &mut Subscriber,
+        is_unasked: bool,
+        page: Result<&[u8], impl std::fmt::Debug>,
+    ) {
+        let place = subscriber.place();
+        let take =
+            |it| if is_unasked { Ok(subscriber.on_pushed(it)) } else { subscriber.on_answer(it) };
+        match page.map(take) {
+            Ok(Ok(events)) => {
+                (place.number() + 1..).zip(&events).for_each(|it| self.on_consumed(it))
+            }
+            error => self.fail(format!("I-47: a subscriber at {place} gets {error:?}")),
+        }
+        self.feed.iter_mut().for_each(|feed| feed.place = subscriber.place());
+    }
+
     fn on_consumed(&mut self, (expected, event): (u64, &FeedEvent)) {
         self.totals.consumed += 1;
         let words = event.payload.as_chunks().0.first_chunk().copied().unwrap_or_default();

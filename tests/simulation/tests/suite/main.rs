@@ -2,6 +2,7 @@
 
 mod cluster;
 mod cluster_client;
+mod exchange;
 mod flips;
 mod images;
 mod log_archive;

@@ -137,6 +137,11 @@ impl<'a> Pass<'a> {
         self.call(index, |it| it.state(count))
     }
 
+    /// See [`Worker::watch`]. `row` is a table and a key.
+    pub(super) fn watch(&mut self, row: &[String]) -> Result<String, Failure> {
+        self.call(0, |it| it.watch(row))
+    }
+
     /// Those of the first build.
     pub(super) fn rules(&mut self) -> Result<RulesState, Failure> {
         self.call(0, Worker::rules)

@@ -125,6 +125,11 @@ impl Worker {
         self.call(request::STATE, count.to_string().as_bytes())
     }
 
+    /// Lets the program note the changes of a row. Returns its present value.
+    pub(crate) fn watch(&mut self, row: &[String]) -> Result<String, WorkerError> {
+        self.call(request::WATCH, &serde_json::to_vec(row).map_err(io::Error::from)?)
+    }
+
     /// The rules of a typed service.
     pub(crate) fn rules(&mut self) -> Result<RulesState, WorkerError> {
         self.call(request::RULES, &[])

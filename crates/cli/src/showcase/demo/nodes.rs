@@ -23,9 +23,6 @@ const PORTS_PER_MEMBER: usize = 4;
 pub(crate) const PORTS: usize = MEMBERS * PORTS_PER_MEMBER;
 /// Id of the cluster that a node belongs to by default.
 const CLUSTER_ID: i32 = 0;
-/// Length of the term buffers of all streams. At the default rate, the cluster's log fills a term
-/// buffer in about two seconds, so that the demo also covers the rotation to the next buffer.
-const TERM_LENGTH: &str = "1m";
 /// How long nodes may take to end after SIGTERM before they are killed.
 const SHUTDOWN_TIMEOUT: Nanos = Nanos::from_secs(5);
 /// How many of the last output lines are shown when a node has ended unexpectedly.
@@ -87,8 +84,8 @@ impl Nodes {
         node.driver = directories.driver(&format!("{id}-{}", node.runs));
         let output = File::options().create(true).append(true).open(&node.output)?;
         let mut command = Command::new(&self.program);
-        command.args(["node", "--service", "order-book", "--members", &self.members]);
-        command.args(["--term-length", TERM_LENGTH]);
+        command.args(["node", "--service", "exchange", "--members", &self.members]);
+        command.args(["--time-unit", "ns"]);
         command.arg("--member-id").arg(id.to_string());
         command.arg("--directory").arg(&node.directory).arg("--aeron-directory").arg(&node.driver);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
@@ -240,7 +237,7 @@ mod tests {
         };
         let beginning = "member 1 has ended unexpectedly, exit status: 0; ";
         assert!(message.starts_with(beginning), "{message}");
-        assert!(message.contains("  node --service order-book --members 0,127.0.0.1:20000,"));
+        assert!(message.contains("  node --service exchange --members 0,127.0.0.1:20000,"));
         assert!(message.contains("--member-id 1 --directory "), "{message}");
         assert_eq!((nodes.process_id(1), nodes.end()), (None, vec![]));
     }

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
+use exchange::{Answer, Depth, Rejection, Side};
 use hdrhistogram::Histogram;
-use order_book::book::{OrderBook, Trade};
-use order_book::command::{Outcome, Report};
+use order_book::book::{self, OrderBook, Trade};
 use runtime::Nanos;
 
 use crate::showcase::orders::source::Request;
@@ -28,7 +28,7 @@ struct PendingRequest {
     /// When the request was due according to the schedule. If it was sent earlier, the time at
     /// which it was sent.
     due: Nanos,
-    expected: Report,
+    expected: Answer,
     is_answered: bool,
 }
 
@@ -88,36 +88,44 @@ impl Oracle {
     /// Called when the next request is handed to the cluster's client. Like the client, the oracle
     /// numbers requests from 1. The latency counts from `due`.
     pub(crate) fn on_sent(&mut self, request: &Request, due: Nanos) {
-        let expected = self.expected_report(request);
+        let expected = self.expected_answer(request);
         self.totals.sent += 1;
         self.totals.orders += u64::from(matches!(request, Request::Place { .. }));
         self.pending.push_back(PendingRequest { due, expected, is_answered: false });
     }
 
-    fn expected_report(&mut self, request: &Request) -> Report {
+    fn expected_answer(&mut self, request: &Request) -> Answer {
         self.trades.clear();
-        let done =
-            |id, open, trades, volume| Report { outcome: Outcome::Done, id, open, trades, volume };
-        match *request {
-            Request::Place { id, side, price, amount } => {
-                match self.book.place(id, side, price, amount, &mut self.trades) {
-                    Ok(open) => done(id, open, self.trades.len() as u64, amount - open),
-                    Err(rejection) => Report::rejected(id, rejection),
-                }
-            }
-            Request::Cancel { id } => match self.book.cancel(id) {
-                Ok(open) => done(id, open, 0, 0),
-                Err(rejection) => Report::rejected(id, rejection),
-            },
+        let result = match *request {
+            Request::Place { id, side, price, amount } => self
+                .book
+                .place(id, side, price, amount, &mut self.trades)
+                .map(|it| (it, amount - it)),
+            Request::Cancel { id } => self.book.cancel(id).map(|open| (open, 0)),
+        };
+        match result {
+            Ok((open, volume)) => Answer::Done { open, trades: self.trades.len() as u64, volume },
+            Err(book::Rejection::UnknownOrder(_)) => Answer::Rejected(Rejection::UnknownOrder),
+            Err(book::Rejection::DuplicateOrder(_)) => Answer::Rejected(Rejection::DuplicateOrder),
+            Err(_) => Answer::Rejected(Rejection::BadOrder),
         }
     }
 
+    /// Whether market data shows the orders of this book, in the order of their arrival.
+    pub(crate) fn has_book(&self, depth: &Depth) -> bool {
+        let mut orders: Vec<_> = self.book.orders().collect();
+        orders.sort_by_key(|it| it.arrival);
+        let own = orders.iter().map(|it| (it.side == book::Side::Buy, it.price, it.remaining));
+        own.eq(depth.0.values().map(|it| (it.side == Side::Buy, it.price, it.amount)))
+    }
+
     /// Compares the answer to request `number` with the expected one, and counts it.
-    /// `is_before_kill` is true until the leader is killed.
+    /// `answer` is `None` if it cannot be decoded. `is_before_kill` is true until the leader is
+    /// killed.
     pub(crate) fn on_answer(
         &mut self,
         number: i64,
-        payload: &[u8],
+        answer: Option<Answer>,
         now: Nanos,
         is_before_kill: bool,
     ) {
@@ -130,11 +138,8 @@ impl Oracle {
         request.is_answered = true;
         let (due, expected) = (request.due, request.expected);
         self.totals.acknowledged += 1;
-        let report = Report::decode(payload);
-        self.totals.wrong += u64::from(report != Some(expected));
-        if let Some(report) = report {
-            self.count(&report);
-        }
+        self.totals.wrong += u64::from(answer != Some(expected));
+        answer.into_iter().for_each(|it| self.count(it));
         let latency = (now - due).0.max(0).cast_unsigned();
         self.latencies.all.saturating_record(latency);
         if is_before_kill {
@@ -146,15 +151,14 @@ impl Oracle {
         }
     }
 
-    fn count(&mut self, report: &Report) {
-        self.totals.trades += report.trades;
-        self.totals.volume += i128::from(report.volume);
-        match report.outcome {
-            Outcome::Done => {}
-            Outcome::UnknownOrder => self.totals.unknown += 1,
-            Outcome::DuplicateOrder | Outcome::BadOrder | Outcome::Malformed => {
-                self.totals.refused += 1;
+    fn count(&mut self, answer: Answer) {
+        match answer {
+            Answer::Done { trades, volume, .. } => {
+                self.totals.trades += trades;
+                self.totals.volume += i128::from(volume);
             }
+            Answer::Rejected(Rejection::UnknownOrder) => self.totals.unknown += 1,
+            Answer::Rejected(_) => self.totals.refused += 1,
         }
     }
 
@@ -184,8 +188,8 @@ mod tests {
         Request::Place { id, side, price: 100, amount: 5 }
     }
 
-    fn done(id: u64, open: i64, trades: u64, volume: i64) -> [u8; 40] {
-        Report { outcome: Outcome::Done, id, open, trades, volume }.encode()
+    fn done(open: i64, trades: u64, volume: i64) -> Option<Answer> {
+        Some(Answer::Done { open, trades, volume })
     }
 
     #[test]
@@ -193,11 +197,9 @@ mod tests {
         // Order 2 fills order 1, so the cancel of order 1 is refused.
         let cancel = Request::Cancel { id: 1 };
         let mut oracle = oracle(&[place(1, Side::Buy), place(2, Side::Sell), cancel]);
-        let outcome = Outcome::UnknownOrder;
-        let unknown = Report { outcome, id: 1, open: 0, trades: 0, volume: 0 };
-        oracle.on_answer(3, &unknown.encode(), Nanos(9), true);
-        oracle.on_answer(1, &done(1, 5, 0, 0), Nanos(9), true);
-        oracle.on_answer(2, &done(2, 0, 1, 5), Nanos(9_000_000), false);
+        oracle.on_answer(3, Some(Answer::Rejected(Rejection::UnknownOrder)), Nanos(9), true);
+        oracle.on_answer(1, done(5, 0, 0), Nanos(9), true);
+        oracle.on_answer(2, done(0, 1, 5), Nanos(9_000_000), false);
         let expected = Totals {
             sent: 3,
             orders: 2,
@@ -214,11 +216,11 @@ mod tests {
     #[test]
     fn repeated_answers_and_answers_to_no_request_are_unexpected() {
         let mut oracle = oracle(&[place(1, Side::Buy), place(2, Side::Buy)]);
-        oracle.on_answer(2, &done(2, 5, 0, 0), Nanos(0), true);
-        oracle.on_answer(2, &done(2, 5, 0, 0), Nanos(0), true);
-        oracle.on_answer(1, &done(1, 5, 0, 0), Nanos(0), true);
-        oracle.on_answer(1, &done(1, 5, 0, 0), Nanos(0), true);
-        oracle.on_answer(7, &done(7, 5, 0, 0), Nanos(0), true);
+        oracle.on_answer(2, done(5, 0, 0), Nanos(0), true);
+        oracle.on_answer(2, done(5, 0, 0), Nanos(0), true);
+        oracle.on_answer(1, done(5, 0, 0), Nanos(0), true);
+        oracle.on_answer(1, done(5, 0, 0), Nanos(0), true);
+        oracle.on_answer(7, done(5, 0, 0), Nanos(0), true);
         assert_eq!((oracle.totals().acknowledged, oracle.totals().unexpected), (2, 3));
         assert_eq!(oracle.totals().missing(), 0);
     }
@@ -226,10 +228,10 @@ mod tests {
     #[test]
     fn an_answer_that_differs_from_the_oracles_book_is_wrong() {
         let mut oracle = oracle(&[place(1, Side::Buy), place(2, Side::Sell), place(3, Side::Buy)]);
-        oracle.on_answer(1, &done(1, 5, 0, 0), Nanos(0), true);
+        oracle.on_answer(1, done(5, 0, 0), Nanos(0), true);
         // Wrong, because order 2 trades with order 1.
-        oracle.on_answer(2, &done(2, 5, 0, 0), Nanos(0), true);
-        oracle.on_answer(3, b"cut short", Nanos(0), true);
+        oracle.on_answer(2, done(5, 0, 0), Nanos(0), true);
+        oracle.on_answer(3, None, Nanos(0), true);
         assert_eq!((oracle.totals().acknowledged, oracle.totals().wrong), (3, 2));
     }
 }

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use hdrhistogram::Histogram;
 use runtime::Nanos;
 
+use super::clients::MarketData;
 use super::oracle::{Latencies, Totals};
 use super::script::{IN_FLIGHT_MIN, MEMBERS, Milestones};
 use super::status::Book;
@@ -28,6 +29,7 @@ pub(crate) struct Report<'a> {
     pub(crate) trades_in_file: Option<(usize, i64)>,
     /// Number of sessions that the client lost during the run.
     pub(crate) sessions_lost: u64,
+    pub(crate) market_data: MarketData,
     /// Why the script ended early; `None` if it reached its end.
     pub(crate) failure: Option<String>,
 }
@@ -61,7 +63,10 @@ impl Report<'_> {
         let missing = self.totals.missing();
         let in_flight = kill.map_or(0, |kill| kill.in_flight);
         let streamed = self.streamed().unwrap_or(Nanos(0));
+        let MarketData { wrong, is_right, resting: [_, left], .. } = self.market_data;
         let requirements = [
+            (is_right && wrong == 0, "market data does not show the demo's own order book".into()),
+            (left == 0, format!("{left} orders rest after their connection has ended")),
             (unsent == 0, format!("{unsent} orders were not sent")),
             (missing == 0, format!("{missing} orders were never acknowledged")),
             (
@@ -89,13 +94,10 @@ impl Report<'_> {
     /// How the members' order books differ from each other, and from the answers.
     fn differences(&self, books: &[Book; MEMBERS]) -> Vec<String> {
         let mut reasons = Vec::new();
-        if books.iter().any(|book| book.hash != books[0].hash) {
+        if books.iter().any(|book| book.cursor != books[0].cursor) {
             reasons.push("the members' states differ".into());
         }
         for (id, book) in books.iter().enumerate() {
-            if book.executed_twice > 0 {
-                reasons.push(format!("member {id} executed {} orders twice", book.executed_twice));
-            }
             let sent = self.totals.sent;
             if book.executed != sent {
                 reasons.push(format!("member {id} executed {} of {sent} orders", book.executed));
@@ -127,8 +129,9 @@ impl Report<'_> {
         let totals = self.totals;
         let cancels = totals.sent - totals.orders;
         let books = self.milestones.books;
-        let executed_twice =
-            books.map(|books| books.iter().map(|book| book.executed_twice).max().unwrap_or(0));
+        let executed_twice = books.map(|books| {
+            books.iter().map(|it| it.executed.saturating_sub(totals.sent)).max().unwrap_or(0)
+        });
         writeln!(
             text,
             "\nsent          {:>8}: {} orders, {} cancels{}",
@@ -153,12 +156,15 @@ impl Report<'_> {
             let (trades, volume) = (format_count(trades as u64), to_decimal(i128::from(volume)));
             writeln!(text, "  in the file {trades:>8}: volume {volume:.8}")?;
         }
+        let MarketData { events, resting: [before, left], .. } = self.market_data;
+        writeln!(text, "market data   {:>8}: events", format_count(events))?;
+        let cancelled = format_count(before.saturating_sub(left) as u64);
+        writeln!(text, "cancelled     {cancelled:>8}: resting orders, when the client closed")?;
         self.write_failover(text)?;
         self.write_latencies(text)?;
         if let Some(books) = &books {
             for (id, book) in books.iter().enumerate() {
-                let position = group_digits(book.position);
-                writeln!(text, "member {id}       hash {:016x} at {position}", book.hash)?;
+                writeln!(text, "member {id}      feed at {}", book.cursor)?;
             }
         }
         self.write_result(text)
@@ -266,12 +272,10 @@ mod tests {
 
     fn milestones() -> Milestones {
         let book = Book {
-            hash: 0xabc,
+            cursor: "51000-00000abc".parse().unwrap(),
             executed: 50_000,
             rejected: 40,
             trades: 900,
-            position: 7_654_321,
-            ..Book::default()
         };
         Milestones {
             kill: Some(Kill { member: 1, at: Nanos::from_secs(7), in_flight: 150 }),
@@ -291,7 +295,7 @@ mod tests {
     ) -> T {
         let mut oracle = Oracle::new();
         oracle.on_sent(&crate::showcase::orders::source::Request::Cancel { id: 1 }, Nanos(0));
-        oracle.on_answer(1, b"", Nanos::from_micros(1_500), true);
+        oracle.on_answer(1, None, Nanos::from_micros(1_500), true);
         read(&mut Report {
             total: 50_000,
             totals,
@@ -299,6 +303,7 @@ mod tests {
             latencies: oracle.latencies(),
             trades_in_file: Some((950, 160_000_000)),
             sessions_lost: 0,
+            market_data: MarketData { events: 49_200, wrong: 0, is_right: true, resting: [62, 0] },
             failure: None,
         })
     }
@@ -318,6 +323,8 @@ doubled              0
 rejected            40: cancels of orders not in the book
 trades             900: volume 1.50000000
   in the file      950: volume 1.60000000
+market data     49,200: events
+cancelled           62: resting orders, when the client closed
 killed        member 1, the leader: 150 unanswered
 failover      420 ms to the first answer from member 2
   of which    390 ms until a new leader was active
@@ -325,9 +332,9 @@ sessions lost        0
 caught up     from the snapshot at 64,000 and the log, in 300 ms
 latency       p50 1,500 us  p90 1,500 us  p99 1,500 us  p99.9 1,500 us  max 1,500 us
   before kill p50 1,500 us  p90 1,500 us  p99 1,500 us  p99.9 1,500 us  max 1,500 us
-member 0       hash 0000000000000abc at 7,654,321
-member 1       hash 0000000000000abc at 7,654,321
-member 2       hash 0000000000000abc at 7,654,321
+member 0      feed at 51000-00000abc
+member 1      feed at 51000-00000abc
+member 2      feed at 51000-00000abc
 PASS
 ";
         assert_eq!(text, expected);
@@ -355,13 +362,26 @@ PASS
             change(&mut milestones.books.as_mut().unwrap()[2]);
             assert_eq!(failure_reasons(&totals(), &milestones), [reason]);
         };
-        fail(|book| book.hash = 0xabd, "the members' states differ");
-        fail(|book| book.executed_twice = 1, "member 2 executed 1 orders twice");
+        fail(|book| book.cursor = "51000-00000abd".parse().unwrap(), "the members' states differ");
+        fail(|book| book.executed = 50_001, "member 2 executed 50001 of 50000 orders");
         fail(|book| book.executed = 49_999, "member 2 executed 49999 of 50000 orders");
         fail(
             |book| book.rejected = 41,
             "member 2 and the answers disagree on trades or rejections",
         );
+    }
+
+    #[test]
+    fn wrong_market_data_or_an_order_that_outlives_its_connection_fails_the_demo() {
+        let changes: [fn(&mut MarketData); 3] =
+            [|it| it.wrong = 1, |it| it.is_right = false, |it| it.resting[1] = 1];
+        for change in changes {
+            let reasons = with_report(&totals(), &milestones(), |report| {
+                change(&mut report.market_data);
+                report.failure_reasons()
+            });
+            assert_eq!(reasons.len(), 1);
+        }
     }
 
     #[test]

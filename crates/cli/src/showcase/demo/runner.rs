@@ -1,18 +1,18 @@
 //! Runs the demo: steps the client, reads the members' counters, and executes the actions of the
 //! script.
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use client::Client;
-use cluster_client::{ClusterClient, Config, ExactlyOnce, ExactlyOnceOptions, NoCredentials};
-use coracle::Driver;
-use order_book::command::{COMMAND_LENGTH_MAX, Command};
+use connection::{DriverChoice, block_on};
 use os::clock;
 use os::thread::sleep;
-use runtime::{Nanos, Now, Ports};
+use runtime::{Nanos, Now};
 
+use super::clients::{Clients, WINDOW};
 use super::directories::DemoDirectories;
-use super::nodes::{HOST, Nodes, PORTS, ingress_endpoints};
+use super::nodes::{Nodes, PORTS, ingress_endpoints};
 use super::oracle::Oracle;
 use super::pacer::Pacer;
 use super::ports;
@@ -24,21 +24,14 @@ use crate::Failure;
 use crate::showcase::orders::source::Request;
 use crate::terminal::output;
 
-/// Maximum number of orders in the client's window: the oldest one without an answer and all later
-/// ones.
-const WINDOW: usize = 256;
-/// Time until an unanswered order is sent again. A leader drops answers that it cannot send
-/// immediately.
-const RESEND_AFTER: Nanos = Nanos::from_millis(250);
-/// Maximum number of answers that one pass processes.
-const ANSWERS_MAX: usize = 256;
-/// How often to read the members' counters. At the start, how often to check whether the client has
-/// connected to its driver.
+/// How often to read the members' counters.
 const STATUS_INTERVAL: Nanos = Nanos::from_millis(1);
 /// How often to check whether the nodes still run.
 const CHECK_INTERVAL: Nanos = Nanos::from_millis(50);
 /// How long to sleep after a pass without any message.
 const IDLE_SLEEP: Nanos = Nanos::from_micros(50);
+
+type Connecting = Pin<Box<dyn Future<Output = Result<Clients, Failure>>>>;
 
 /// The orders to send.
 pub(crate) struct Input {
@@ -51,10 +44,10 @@ pub(crate) struct Input {
     pub(crate) trades_in_file: Option<(usize, i64)>,
 }
 
-/// A run of the demo. Fields are dropped in this order, so the client ends before its driver.
+/// A run of the demo. Fields are dropped in this order, so the clients end before the nodes.
 pub(crate) struct Demo {
-    client: ExactlyOnce,
-    _driver: Driver,
+    connecting: Option<Connecting>,
+    clients: Option<Clients>,
     nodes: Nodes,
     directories: DemoDirectories,
     input: Input,
@@ -76,13 +69,14 @@ pub(crate) struct Demo {
 }
 
 impl Demo {
-    /// Finds ports, creates the directories, and starts the client's driver and the nodes.
+    /// Finds ports, creates the directories, and starts the nodes.
     pub(crate) fn prepare(input: Input, keep: bool) -> Result<Self, Failure> {
         let started = clock::now().mono;
         let directories = DemoDirectories::create("demo", keep)?;
         let system = os::ports(None)?;
         let ports = ports::find(&*system.network, PORTS, system.seed)?;
-        let (driver, client) = start_client(&directories, &system, &ports)?;
+        let driver = DriverChoice::EmbeddedIn(directories.driver("clients"));
+        std::fs::create_dir_all(directories.driver("clients"))?;
         let mut nodes = Nodes::new(std::env::current_exe()?, &directories, &ports);
         for id in 0..MEMBERS {
             nodes.start(id, &directories)?;
@@ -95,8 +89,8 @@ impl Demo {
         let starting = format!("starting three nodes on this machine, ports {first} to {last}");
         view.log(Nanos(0), &starting);
         Ok(Self {
-            client,
-            _driver: driver,
+            connecting: Some(Box::pin(Clients::connect(ingress_endpoints(&ports), driver))),
+            clients: None,
             nodes,
             directories,
             oracle: Oracle::new(),
@@ -126,6 +120,9 @@ impl Demo {
                 Err(error) => failure = Some(error.to_string()),
             }
         }
+        if let (Stage::Done, Some(clients)) = (self.script.stage(), &mut self.clients) {
+            failure = clients.finish(|it| self.oracle.has_book(it)).err().map(|it| it.to_string());
+        }
         self.view.erase();
         if is_stopped() {
             self.end();
@@ -137,7 +134,8 @@ impl Demo {
             milestones: self.script.milestones(),
             latencies: self.oracle.latencies(),
             trades_in_file: self.input.trades_in_file,
-            sessions_lost: self.client.sessions_lost(),
+            sessions_lost: self.clients.as_ref().map_or(0, |it| it.sessions_lost),
+            market_data: self.clients.as_ref().map(Clients::market_data).unwrap_or_default(),
             failure,
         };
         let printed = output::print(format_args!("{}", report.text()));
@@ -147,10 +145,10 @@ impl Demo {
         if has_passed { Ok(()) } else { Err("the demo has failed: see the report".into()) }
     }
 
-    /// Closes the client's session and ends the nodes.
+    /// Closes the connections and ends the nodes.
     fn end(self) {
         let mut nodes = self.nodes;
-        self.client.into_cluster().close_transport();
+        drop((self.connecting, self.clients));
         for id in nodes.end() {
             output::report_error(format_args!(
                 "member {id} did not end after SIGTERM, and was killed"
@@ -172,7 +170,7 @@ impl Demo {
             total: self.input.pacer.total(),
             sent: self.oracle.totals().sent,
             acknowledged: self.oracle.totals().acknowledged,
-            in_flight: self.client.in_flight(),
+            in_flight: self.oracle.totals().missing() as usize,
             connected_to: self.connected_to(),
             answered_by: self.answered_by,
             is_snapshot_requested: self.is_snapshot_requested,
@@ -190,46 +188,52 @@ impl Demo {
 
     /// The leader, if the client is connected to it.
     fn connected_to(&self) -> Option<usize> {
-        let cluster = self.client.cluster();
-        let leader = cluster.leader_member_id().filter(|_| cluster.is_connected())?;
-        usize::try_from(leader).ok()
+        self.clients.as_ref()?.leader()
     }
 
-    /// Checks the answers that have arrived. Returns the number of fragments read.
+    /// Checks the answers and the market data that have arrived. Returns the number of answers.
     fn poll(&mut self, now: Now) -> Result<usize, Failure> {
-        let leader = self.connected_to();
-        let is_before_kill = self.script.milestones().kill.is_none();
-        let (oracle, mut answers) = (&mut self.oracle, 0);
-        let polled = self.client.poll(ANSWERS_MAX, now, |number, payload| {
-            oracle.on_answer(number, payload, now.mono, is_before_kill);
-            answers += 1;
-        })?;
-        self.answered_by = leader.filter(|_| answers > 0);
-        Ok(polled)
+        let connected =
+            self.connecting.as_mut().and_then(|it| block_on(Pin::new(it), Duration::ZERO));
+        if let Some(clients) = connected {
+            (self.connecting, self.clients) = (None, Some(clients?));
+        }
+        let Some(clients) = &mut self.clients else { return Ok(0) };
+        let (is_before_kill, mut count) = (self.script.milestones().kill.is_none(), 0);
+        while let Some((number, answer)) = clients.receive()? {
+            self.oracle.on_answer(number.cast_signed(), answer, now.mono, is_before_kill);
+            count += 1;
+        }
+        self.answered_by = clients.leader().filter(|_| count > 0);
+        clients.follow_market(Duration::ZERO)?;
+        Ok(count)
     }
 
-    /// Sends the orders that are due, as far as the window allows. Returns the amount of work done.
+    /// Sends the orders that are due, as far as the window allows. Returns their number.
     fn send(&mut self, now: Now) -> Result<usize, Failure> {
-        let pacer = &self.input.pacer;
+        let (pacer, Some(clients)) = (&self.input.pacer, &self.clients) else { return Ok(0) };
         let due = if self.is_sending_ahead { pacer.total() } else { pacer.due(now.mono) };
         let mut sent = 0;
-        while self.oracle.totals().sent < due && self.client.waiting() < WINDOW {
+        while self.oracle.totals().sent < due && self.oracle.totals().missing() < WINDOW as u64 {
             let Some(request) = self.input.requests.next() else { break };
-            let mut buffer = [0; COMMAND_LENGTH_MAX];
-            self.client.submit(to_command(&request).encode(&mut buffer))?;
+            clients.send(&request)?;
             // An order that is sent ahead counts as due now.
             let due_at = pacer.due_at(self.oracle.totals().sent).min(now.mono);
             self.oracle.on_sent(&request, due_at);
             sent += 1;
         }
-        let work = self.client.do_work(now)?;
-        Ok(sent + work.done)
+        Ok(sent)
     }
 
     fn observe_nodes(&mut self, now: Nanos) -> Result<(), Failure> {
         if now >= self.next_status {
             self.next_status = now + STATUS_INTERVAL;
             self.members = std::array::from_fn(|id| self.nodes.status(id));
+            for (id, status) in self.members.iter_mut().enumerate() {
+                if let Some((status, clients)) = status.as_mut().zip(self.clients.as_mut()) {
+                    status.book = clients.book_of(id, now)?;
+                }
+            }
         }
         if now >= self.next_check {
             self.next_check = now + CHECK_INTERVAL;
@@ -248,6 +252,7 @@ impl Demo {
             Action::Kill(id) => {
                 self.nodes.kill(id)?;
                 self.members[id] = None;
+                self.clients.iter_mut().for_each(|it| it.forget(id));
                 self.is_sending_ahead = false;
             }
             Action::Restart(id) => self.nodes.start(id, &self.directories)?,
@@ -305,50 +310,5 @@ impl Demo {
             processes: std::array::from_fn(|id| self.nodes.process_id(id)),
             members: self.members,
         });
-    }
-}
-
-/// Starts a driver that only the client uses, connects the client to it, and begins to open the
-/// client's session with the cluster.
-fn start_client(
-    directories: &DemoDirectories,
-    system: &Ports,
-    ports: &[u16],
-) -> Result<(Driver, ExactlyOnce), Failure> {
-    let directory = directories.driver("client");
-    let mut options = driver::Config::default();
-    options.directory.path.clone_from(&directory);
-    options.set("aeron.term.buffer.length", "1m")?;
-    options.set("aeron.counters.buffer.length", "1m")?;
-    let driver = Driver::launch_on(options, system)?;
-    let options = client::Config { directory, ..Default::default() };
-    let mut connecting = Client::connect(options, system, clock::now());
-    let client = loop {
-        match connecting.poll(clock::now())? {
-            Some(client) => break client,
-            None => sleep(STATUS_INTERVAL),
-        }
-    };
-    let config = Config {
-        ingress_endpoints: ingress_endpoints(ports),
-        egress_channel: format!("aeron:udp?endpoint={HOST}:0"),
-        ..Config::default()
-    };
-    let cluster = ClusterClient::connect(config, Box::new(NoCredentials), client, clock::now());
-    // The service recognizes the client by this number. It is random, so that no other client has
-    // the same one.
-    let name = system.seed.cast_signed();
-    let options = ExactlyOnceOptions {
-        window: WINDOW,
-        resend_after: RESEND_AFTER,
-        ..ExactlyOnceOptions::new(name)
-    };
-    Ok((driver, ExactlyOnce::new(cluster, options)))
-}
-
-fn to_command(request: &Request) -> Command {
-    match *request {
-        Request::Place { id, side, price, amount } => Command::Place { id, side, price, amount },
-        Request::Cancel { id } => Command::Cancel { id },
     }
 }

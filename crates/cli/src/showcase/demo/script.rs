@@ -19,10 +19,6 @@ const SNAPSHOT_AT_PERCENT: u64 = 25;
 const KILL_AT_PERCENT: u64 = 45;
 /// How long the killed member stays down after the new leader's first answer.
 const DOWNTIME: Nanos = Nanos::from_secs(1);
-/// For how long the members' order books must stay unchanged before they are compared. A service
-/// sets its counters one by one. While it executes orders, the counters may therefore belong to
-/// different log positions.
-const UNCHANGED_MIN: Nanos = Nanos::from_millis(100);
 
 /// The stages of the script, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,8 +44,7 @@ pub(crate) enum Stage {
     CatchUp,
     /// Waits for the answer to the last order.
     Drain,
-    /// Waits until all members have the same log position, and no order book has changed for
-    /// [`UNCHANGED_MIN`].
+    /// Waits until all members have executed what was sent.
     Compare,
     /// The script is over.
     Done,
@@ -108,7 +103,7 @@ pub(crate) struct Milestones {
     pub(crate) catch_up_time: Option<Nanos>,
     /// When the client began to send, and when the last answer arrived (`None` until then).
     pub(crate) streamed: Option<(Nanos, Option<Nanos>)>,
-    /// The members' order books, all at one log position.
+    /// The members' order books after the last order.
     pub(crate) books: Option<[Book; MEMBERS]>,
 }
 
@@ -138,8 +133,6 @@ pub(crate) struct Script {
     milestones: Milestones,
     /// How many orders and cancels the restarted member must have executed to have caught up.
     catch_up_target: u64,
-    /// The members' order books at the last comparison, and since when they have not changed.
-    unchanged: Option<([Book; MEMBERS], Nanos)>,
 }
 
 impl Script {
@@ -147,7 +140,7 @@ impl Script {
     /// time limits of some stages are calculated.
     pub(crate) fn new(span: Nanos, now: Nanos) -> Self {
         let (stage, milestones) = (Stage::Elect, Milestones::default());
-        Self { stage, stage_started_at: now, span, milestones, catch_up_target: 0, unchanged: None }
+        Self { stage, stage_started_at: now, span, milestones, catch_up_target: 0 }
     }
 
     pub(crate) const fn stage(&self) -> Stage {
@@ -276,23 +269,9 @@ impl Script {
         Some((Stage::FailOver, Some(Action::Kill(member))))
     }
 
-    /// Ends the stage once all order books have the same log position and have not changed for
-    /// [`UNCHANGED_MIN`].
     fn compare(&mut self, observed: &Observation<'_>) -> Option<(Stage, Option<Action>)> {
-        let current: Vec<Book> = books(observed).collect();
+        let current: Vec<_> = books(observed).filter(|it| it.executed >= observed.sent).collect();
         let current: [Book; MEMBERS] = current.try_into().ok()?;
-        if current.iter().any(|book| book.position != current[0].position) {
-            self.unchanged = None;
-            return None;
-        }
-        let (before, since) = *self.unchanged.get_or_insert((current, observed.now));
-        if before != current {
-            self.unchanged = None;
-            return None;
-        }
-        if observed.now - since < UNCHANGED_MIN {
-            return None;
-        }
         self.milestones.books = Some(current);
         Some((Stage::Done, None))
     }
@@ -319,7 +298,7 @@ impl Script {
             Stage::Down => (Nanos::from_secs(10), "the counters of the other members"),
             Stage::CatchUp => (Nanos::from_secs(20), "the restarted member to catch up"),
             Stage::Drain => (stream, "the answer to the last order"),
-            Stage::Compare => (Nanos::from_secs(10), "the same log position on all members"),
+            Stage::Compare => (Nanos::from_secs(10), "all members to execute the last order"),
             Stage::Done => (Nanos::MAX, "the end"),
         }
     }

@@ -1,9 +1,9 @@
-//! State of a member and its service, read from the counters of its node.
+//! State of a member, read from the counters of its node, and of its exchange.
 
-use client::CounterTypeId;
 use connection::directory::DriverDirectory;
+use coracle::FeedPlace;
+use exchange::Summary;
 use host::monitor::{Phase, consensus_status};
-use order_book::service::{GAUGE_TYPE, GAUGES};
 
 /// State of a member at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,29 +19,34 @@ pub(crate) struct Status {
     pub(crate) snapshots: i64,
     /// Log position of the snapshot from which the member recovers; 0 if there is no snapshot.
     pub(crate) recovery_position: Option<i64>,
-    /// State of the member's order book; `None` until the service has started.
+    /// State of the member's order book; `None` until its service has answered a query.
     pub(crate) book: Option<Book>,
 }
 
 /// The order book of a member.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Book {
-    /// Hash of the service's state. It must be equal on all members at the same log position.
-    pub(crate) hash: u64,
+    /// The end of its feed. The checksum in it covers all market data and fills.
+    pub(crate) cursor: FeedPlace,
     /// Commands executed, including the rejected ones.
     pub(crate) executed: u64,
-    /// Commands that were executed more than once.
-    pub(crate) executed_twice: u64,
     /// Commands that were rejected and changed nothing.
     pub(crate) rejected: u64,
     /// Trades made.
     pub(crate) trades: u64,
-    /// Volume of these trades, in units of 1e-8.
-    pub(crate) volume: i64,
-    /// Log position up to which the service has executed commands. While the service executes
-    /// commands, the other fields may belong to another position, because the service updates the
-    /// counters one by one.
-    pub(crate) position: i64,
+}
+
+impl Default for Book {
+    fn default() -> Self {
+        Self { cursor: FeedPlace::after(0), executed: 0, rejected: 0, trades: 0 }
+    }
+}
+
+impl Book {
+    pub(crate) fn of(Summary { totals, cursor, .. }: &Summary) -> Option<Self> {
+        let (executed, rejected, trades) = (totals.commands, totals.rejected, totals.trades);
+        Some(Self { cursor: cursor.parse().ok()?, executed, rejected, trades })
+    }
 }
 
 impl Default for Status {
@@ -65,13 +70,6 @@ impl Status {
         let Some(consensus) = consensus_status(directory, os::clock::now()) else {
             return Self::default();
         };
-        let counters = directory.counters();
-        // The types of the order book's gauges are consecutive, from `GAUGE_TYPE` on.
-        let gauge = |index: usize| {
-            let type_id = CounterTypeId(GAUGE_TYPE + index as i32);
-            let id = counters.ids().find(|&id| counters.type_id(id) == Some(type_id))?;
-            Some(counters.reader(id).ok()?.get())
-        };
         Self {
             is_leader: consensus.is_leader,
             is_module_active: consensus.module_state == "active",
@@ -80,7 +78,7 @@ impl Status {
             commit_position: consensus.commit_position,
             snapshots: consensus.snapshot_count,
             recovery_position: consensus.recovery_position,
-            book: book_of(std::array::from_fn(gauge)),
+            book: None,
         }
     }
 
@@ -95,35 +93,11 @@ impl Status {
     }
 }
 
-/// The order book with these values; `None` if a counter does not exist yet.
-fn book_of(gauges: [Option<i64>; GAUGES.len()]) -> Option<Book> {
-    let [hash, executed, executed_twice, rejected, trades, volume, _resting, position] = gauges;
-    Some(Book {
-        hash: hash?.cast_unsigned(),
-        executed: executed?.cast_unsigned(),
-        executed_twice: executed_twice?.cast_unsigned(),
-        rejected: rejected?.cast_unsigned(),
-        trades: trades?.cast_unsigned(),
-        volume: volume?,
-        position: position?,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use cluster::counters::Gauge;
     use coracle::{Client, Driver, Wait as _};
-
-    #[test]
-    fn there_is_no_book_until_all_its_gauges_exist() {
-        let mut gauges = [1, 2, 3, 4, 5, 6, 7, 8].map(Some);
-        let book = book_of(gauges).unwrap();
-        assert_eq!((book.hash, book.executed, book.executed_twice, book.rejected), (1, 2, 3, 4));
-        assert_eq!((book.trades, book.volume, book.position), (5, 6, 8));
-        gauges[7] = None;
-        assert_eq!(book_of(gauges), None);
-    }
 
     #[test]
     fn a_member_is_active_once_its_election_is_over_and_its_book_exists() {
@@ -158,18 +132,10 @@ mod tests {
             [Gauge::StartPosition, Gauge::NodeRole].map(Gauge::type_id).map(add);
         start.set(64_000);
         let mut term = add(Gauge::LeadershipTermId.type_id());
-        let gauges = (GAUGE_TYPE..).take(GAUGES.len()).map(CounterTypeId);
-        let mut gauges: Vec<_> = gauges.map(add).collect();
         term.set(7);
-        // The last gauge is the log position.
-        gauges[7].set(128_000);
         let cnc = DriverDirectory::open(driver.directory()).unwrap();
-        let book = Some(Book { position: 128_000, ..Book::default() });
         let recovery_position = Some(64_000);
-        assert_eq!(
-            Status::read(&cnc),
-            Status { term: 7, recovery_position, book, ..Status::default() }
-        );
+        assert_eq!(Status::read(&cnc), Status { term: 7, recovery_position, ..Status::default() });
         client.close();
         driver.close().unwrap();
     }

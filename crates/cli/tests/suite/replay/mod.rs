@@ -5,13 +5,18 @@
 mod services;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use archive::catalog::Catalog;
 use cluster::recording_log::RecordingLog;
-use coracle::{ClusterSession, Node};
+use coracle::connection::DriverChoice;
+use coracle::service::ClusteredService;
+use coracle::{ClusterConnection, ClusterSession, ConnectOptions, Node};
 use node::{Members, Settings};
+use order_book::OrderBookService;
+use order_book::book::Side;
+use order_book::command::Command as Order;
 use os::files::OsFiles;
 use runtime::Nanos;
 use runtime::files::Files;
@@ -51,20 +56,27 @@ fn first_event(events: &str, condition: impl Fn(&str) -> bool) -> &str {
 #[test]
 fn a_changed_matching_rule_is_found_at_the_first_order_that_differs() {
     let _one_test = ONE_TEST.lock();
-    let mut demo = Command::new(CORACLE);
-    demo.args(["demo", "--duration", "8", "--rate", "500", "--keep"]).stdout(Stdio::piped());
-    let demo = demo.spawn().unwrap();
-    let name = format!("coracle-demo-{}", demo.id());
-    let [disk, _memory] =
-        [std::env::temp_dir(), "/dev/shm".into()].map(|it| Directory(it.join(&name)));
-    let output = demo.wait_with_output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-    let member = &disk.0.join("member-0");
+    let disk =
+        Directory(std::env::temp_dir().join(format!("coracle-orders-{}", std::process::id())));
+    let member = &disk.0;
+    let (node, port) = launch(member, Box::<OrderBookService>::default());
+    let driver = DriverChoice::External(node.directory().into());
+    let options = ConnectOptions::new().base_port(port).driver(driver);
+    let trader = ClusterConnection::connect_with("127.0.0.1", options).unwrap();
+    // The orders 18 and 19 trade: the first with a part of a resting one, the second with its rest.
+    for id in 1..=40_u64 {
+        let (side, price, amount) = match id {
+            18 => (Side::Buy, 101, 4),
+            19 => (Side::Buy, 101, 10),
+            _ => (Side::Sell, 100 + id.cast_signed(), 10),
+        };
+        trader.request(Order::Place { id, side, price, amount }.encode(&mut [0; _])).unwrap();
+    }
     let [same, cancels, loses] =
         ["same-rules", "cancels-remainder", "loses-priority"].map(|it| program(&disk.0, it));
 
     let events = replay(member, &["--service", "order-book", "--events"], 0);
-    assert!(events.contains("order-book: commands executed = 4000\n"));
+    assert!(events.contains("order-book: commands executed = 40\n"));
     let compare = |other, code| {
         replay(member, &["--service", "order-book", "--compare", other, "--outputs-only"], code)
     };
@@ -80,13 +92,17 @@ fn a_changed_matching_rule_is_found_at_the_first_order_that_differs() {
     assert!(states.contains(first_event(&events, |it| has_traded(it) && it.contains("open: 0"))));
 }
 
-/// Starts a cluster of one member, and connects a client.
-fn start_node(directory: &Path) -> (Node, ClusterSession) {
+/// Starts a cluster of one member. Also returns its base port.
+fn launch(directory: &Path, service: Box<dyn ClusteredService>) -> (Node, u16) {
     let is_free = |port| std::net::UdpSocket::bind(("127.0.0.1", port)).is_ok();
     let base_port = (21_000..21_900).step_by(10).find(|&it| (it..it + 5).all(is_free)).unwrap();
     let members = Members::Hosts { hosts: vec!["127.0.0.1".to_string()], base_port };
     let settings = Settings { term_length: Some(64 << 10), ..Settings::new(directory, 0, members) };
-    let node = Node::launch(settings.config().unwrap(), vec![Box::<Reminder>::default()]).unwrap();
+    (Node::launch(settings.config().unwrap(), vec![service]).unwrap(), base_port)
+}
+
+fn start_node(directory: &Path) -> (Node, ClusterSession) {
+    let (node, base_port) = launch(directory, Box::<Reminder>::default());
     let config = cluster_client::Config {
         ingress_endpoints: format!("0=127.0.0.1:{}", base_port + 2),
         egress_channel: "aeron:udp?endpoint=127.0.0.1:0".to_string(),

@@ -23,6 +23,8 @@ pub(super) enum Cause {
     Length,
     Unencodable,
     Unreadable,
+    /// With the rule that it breaks.
+    Topic(&'static str),
 }
 
 impl EventTooLong {
@@ -43,6 +45,7 @@ impl fmt::Display for EventTooLong {
                 "an event of {length} bytes exceeds the limit of {EVENT_LENGTH_MAX}"
             ),
             Cause::Unencodable => formatter.write_str("the codec cannot encode the event"),
+            Cause::Topic(rule) => formatter.write_str(rule),
             Cause::Unreadable => {
                 formatter.write_str("consumers could not read the event as the same value")
             }

@@ -22,6 +22,12 @@ pub const fn unreadable_event(length: usize) -> EventTooLong {
     EventTooLong { length, cause: Cause::Unreadable }
 }
 
+/// The error for an event whose topic breaks this rule.
+#[must_use]
+pub const fn invalid_topic(rule: &'static str) -> EventTooLong {
+    EventTooLong { length: 0, cause: Cause::Topic(rule) }
+}
+
 /// The same handle with a shorter lifetime.
 #[inline]
 pub fn reborrow<'a>(cluster: &'a mut Cluster<'_>) -> Cluster<'a> {

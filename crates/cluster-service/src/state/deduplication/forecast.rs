@@ -2,6 +2,7 @@
 
 use runtime::tables::Bytes;
 use wire::numbered::batch::Batch;
+use wire::numbered::connections::Socket;
 use wire::numbered::envelope::Envelope;
 
 use super::Deduplication;
@@ -25,7 +26,7 @@ pub fn expect_batch(
     }
     let mut prefetch = Prefetch::default();
     for (_, map) in &keys.disk.periods {
-        for envelope in batch.clone().map(|(_, it)| Envelope::open(it)) {
+        for envelope in batch.clone().map(|(_, it)| Envelope::open(Socket::split(it).1)) {
             if let (Some(principal), [_, ..]) = (envelope.principal(sender), envelope.key) {
                 let mut row = Bytes::new();
                 let parts = [&[0], principal, envelope.key, &[envelope.key.len() as u8]];

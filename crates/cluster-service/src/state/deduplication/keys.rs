@@ -36,6 +36,16 @@ impl Deduplication {
         session: ClusterSessionId,
         message: &'m [u8],
     ) -> Admission<'s, 'm> {
+        let envelope = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode);
+        self.admit_opened(cluster, session, (message, envelope))
+    }
+
+    fn admit_opened<'s, 'm>(
+        &'s mut self,
+        cluster: &mut Cluster<'_>,
+        session: ClusterSessionId,
+        (message, envelope): (&'m [u8], Option<Envelope<'m>>),
+    ) -> Admission<'s, 'm> {
         self.keys.caller.clear();
         forget_key(self);
         if self.keys.bytes > 0 {
@@ -46,9 +56,7 @@ impl Deduplication {
         if !self.keys.disk.periods.is_empty() {
             self.keys.disk.expire(cluster.key_time().saturating_sub(self.keys.limits().0));
         }
-        let Some(envelope) = message.get(MARKED_HEADER_LENGTH..).and_then(Envelope::decode) else {
-            return self.admit_numbered(cluster, message);
-        };
+        let Some(envelope) = envelope else { return self.admit_numbered(cluster, message) };
         let header = match self.admit_numbered(cluster, message) {
             Admission::Execute { header, .. } => header,
             Admission::Reply(reply) => {
@@ -251,6 +259,17 @@ impl Keys {
         self.hash ^= StateHasher::new().bytes(record).finish();
         self.records.pop_front().map(drop)
     }
+}
+
+/// Like [`Deduplication::admit_from`], for a service that finds the envelope itself.
+#[inline]
+pub fn admit_opened<'s, 'm>(
+    deduplication: &'s mut Deduplication,
+    cluster: &mut Cluster<'_>,
+    session: ClusterSessionId,
+    request: (&'m [u8], Option<Envelope<'m>>),
+) -> Admission<'s, 'm> {
+    deduplication.admit_opened(cluster, session, request)
 }
 
 /// From the last message on, how long it takes until this principal has room for a new key.

@@ -303,7 +303,12 @@ impl Retention {
         let is_replay_long = member.services.upkeep.is_some_and(|it| {
             schedule::is_replay_long(it.busy_ms, it.memory_bytes, self.config.default_replay_time.0)
         });
+        // Members and backups can begin only from a snapshot that has an added service too.
+        let lacks_service = self.snapshots.is_empty()
+            && (1..member.settings.consensus.service_count)
+                .contains(&member.persister.recording_log().service_count());
         let is_wanted = member.facts.is_snapshot_wanted && self.config.keep > 0
+            || lacks_service
             || self.takes_defaults && is_replay_long;
         let leader_state = LeaderState {
             now: now.mono,

@@ -21,6 +21,17 @@ use crate::files::join_journal::{FetchedSnapshot, Journal, JournalFile};
 use crate::member::injected_bugs::storage_rules;
 use crate::options::config::{Config, Settings};
 
+/// How many services need a part in the snapshot from which this member starts. An added one cannot
+/// replay a purged log. Its container decides whether it may begin at the snapshot of the others.
+pub(crate) fn services_to_load(
+    directory: &Directory,
+    log: Option<&Recording>,
+    settings: &Settings,
+) -> usize {
+    let (stored, all) = (directory.recording_log.service_count(), settings.consensus.service_count);
+    if stored > 0 && log.is_some_and(|it| it.start_position.0 > 0) { stored.min(all) } else { all }
+}
+
 /// The end of the usable part of this member's log; 0 if it has no log. `None` if the member
 /// cannot start from its log, because it has no snapshot from which that log continues.
 pub(crate) fn usable_log_end(
@@ -28,7 +39,7 @@ pub(crate) fn usable_log_end(
     log: Option<&Recording>,
     settings: &Settings,
 ) -> Option<Position> {
-    let (directory, _) = directory.recovery(settings.consensus.service_count, None);
+    let (directory, _) = directory.recovery(services_to_load(directory, log, settings), None);
     stored_log(&directory, log).usable_end()
 }
 
@@ -52,7 +63,7 @@ pub(crate) fn install(
     let Some(&SnapshotEntry { term, position, .. }) = fetched.snapshots.first() else {
         return Ok(false);
     };
-    let (stored, _) = directory.recovery(settings.consensus.service_count, None);
+    let (stored, _) = directory.recovery(services_to_load(directory, log, settings), None);
     let install =
         if fetched.is_log_unusable { StoredLog::install_over_unusable } else { StoredLog::install };
     let steps = install(&stored_log(&stored, log), (term, position), storage_rules());

@@ -40,7 +40,7 @@ use wire::position::{Position, StreamId};
 
 pub(super) use feature::Join;
 pub(crate) use fetch::{Fetch, FetchResult, Guide, Need};
-pub(crate) use install::{install, usable_log_end};
+pub(crate) use install::{install, services_to_load, usable_log_end};
 pub(crate) use leftovers::{Deletions, Listing, leftovers};
 pub(crate) use progress::Progress;
 pub(crate) use search::LeaderSearch;

@@ -17,6 +17,7 @@ use runtime::{Nanos, Now, Work};
 use super::error::StartError;
 use super::joining::Resources;
 use super::{CORRUPTION_REPORT_TIMEOUT, ConsensusModule, POLL_INTERVAL, Stage};
+use crate::features::snapshot_join::services_to_load;
 use crate::files::directory::LogRecording;
 use crate::snapshots::module_state::Provenance;
 use crate::snapshots::recording::{SnapshotLoad, SnapshotLoadError};
@@ -56,9 +57,10 @@ impl ConsensusModule {
             .as_ref()
             .and_then(|it| Some(LogRecording { id: RecordingId(it.id), end: it.stop_position? }));
         let settings = &resources.startup.settings;
-        let service_count = settings.consensus.service_count;
-        let (recovery, set) = resources.startup.directory.recovery(service_count, log_recording);
-        let log_start = recording.as_ref().map_or(0, |recording| recording.start_position.0);
+        let (directory, log_start) =
+            (&resources.startup.directory, recording.as_ref().map_or(0, |it| it.start_position.0));
+        let service_count = services_to_load(directory, recording.as_ref(), settings);
+        let (recovery, set) = directory.recovery(service_count, log_recording);
         // The replay begins at the position of the snapshot, or at 0 if there is none. The log
         // recording must not begin later.
         if set.as_ref().map_or(0, |set| set.position.0) < log_start {

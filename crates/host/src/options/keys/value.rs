@@ -11,6 +11,7 @@ use driver::config::Encryption;
 use node::{Idle, Profile, Threads};
 use runtime::Nanos;
 use runtime::config::Setting;
+use runtime::multicast::Group;
 use serde::de::{Deserialize, Deserializer, Error as _};
 
 use crate::monitor::ListenAddress;
@@ -48,7 +49,7 @@ macro_rules! values {
 values! {
     bool, i32, u32, u64, Nanos, Interval, SnapshotBy, Encryption: setting, Setting::show;
     String: word, String::clone;
-    ListenAddress: setting, Setting::show;
+    Group, ListenAddress: setting, Setting::show;
     Profile, Threads, Idle: word, |value| format!("{value:?}");
     u16: |text| word(text).map_err(|_| format!("{text}: expected 0 to 65535")), u16::to_string;
     TimeUnit: |text| setting(text).map(|Clock(unit)| unit), |&unit| Clock(unit).show();

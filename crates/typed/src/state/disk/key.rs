@@ -5,6 +5,8 @@ use std::ops::{Bound, Range, RangeBounds};
 
 use cluster_service::disk::{Bytes, DiskMap};
 
+use crate::data::digits::Digits;
+
 /// The encoding of a key of a table or of an index is at most this long.
 pub(super) const KEY_LENGTH_MAX: usize = 4096;
 /// A number begins with this byte plus its length, and a negative one with less.
@@ -80,6 +82,12 @@ pub(super) fn encode_range<Q: DiskKey + ?Sized>(range: &impl RangeBounds<Q>) -> 
         Bound::Unbounded => DiskMap::everything().end,
     };
     start..end
+}
+
+impl<T: DiskKey> DiskKey for Digits<T> {
+    fn write_key(&self, writer: &mut KeyWriter) {
+        self.0.write_key(writer);
+    }
 }
 
 macro_rules! numbers {

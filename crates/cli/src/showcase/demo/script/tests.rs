@@ -21,7 +21,7 @@ fn member(role: Role) -> Option<Status> {
         is_module_active: true,
         is_election_over: true,
         term: 1,
-        book: Some(Book { executed: 600, position: 64_000, hash: 5, ..Book::default() }),
+        book: Some(Book { executed: 600, ..Book::default() }),
         ..Status::default()
     })
 }
@@ -167,29 +167,17 @@ fn catch_up_ends_once_the_restarted_member_reaches_the_order_count_from_before_t
 }
 
 #[test]
-fn members_are_compared_once_they_are_unchanged_at_the_same_position() {
+fn members_are_compared_once_each_has_executed_all_orders() {
     let mut fixture = Fixture::at(Stage::Drain);
     (fixture.sent, fixture.acknowledged) = (1_000, 999);
     assert_eq!(fixture.step(1), (None, Stage::Drain));
     fixture.acknowledged = 1_000;
     assert_eq!(fixture.step(1), (None, Stage::Compare));
-    let change_book = |fixture: &mut Fixture, id: usize, change: fn(&mut Book)| {
-        change(fixture.members[id].as_mut().unwrap().book.as_mut().unwrap());
-    };
-    change_book(&mut fixture, 2, |book| book.position = 63_000);
-    assert_eq!(fixture.step(200), (None, Stage::Compare));
-    change_book(&mut fixture, 2, |book| book.position = 64_000);
-    assert_eq!(fixture.step(1), (None, Stage::Compare));
-    // A service writes the hash before the position. After a new hash, a new position may follow,
-    // so the script must wait for 100 ms again.
-    change_book(&mut fixture, 2, |book| book.hash = 6);
-    // This step only notices the change. The next one begins the new wait.
-    assert_eq!(fixture.step(99), (None, Stage::Compare));
-    assert_eq!(fixture.step(1), (None, Stage::Compare));
-    assert_eq!(fixture.step(99), (None, Stage::Compare));
+    for member in 0..MEMBERS {
+        assert_eq!(fixture.step(1), (None, Stage::Compare));
+        fixture.members[member].as_mut().unwrap().book.as_mut().unwrap().executed = 1_000;
+    }
     assert_eq!(fixture.step(1), (None, Stage::Done));
-    let hashes = fixture.script.milestones().books.unwrap().map(|book| book.hash);
-    assert_eq!(hashes, [5, 5, 6]);
 }
 
 #[test]

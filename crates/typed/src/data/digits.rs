@@ -11,7 +11,6 @@ use crate::data::Data;
 use crate::data::place::Place;
 use crate::data::reader::{Input, Read};
 use crate::data::schema::{Schema, Types};
-use crate::state::disk::{DiskKey, KeyWriter};
 
 /// An integer of 64 or 128 bits that is a string in JSON, such as `"9007199254740993"`. JavaScript
 /// would round a number above 2^53. A number in a request is accepted too.
@@ -30,12 +29,6 @@ impl<T> From<T> for Digits<T> {
 impl<T: Display> Display for Digits<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(formatter)
-    }
-}
-
-impl<T: DiskKey> DiskKey for Digits<T> {
-    fn write_key(&self, writer: &mut KeyWriter) {
-        self.0.write_key(writer);
     }
 }
 
