@@ -162,6 +162,8 @@ const EQUAL_TIMEOUTS: [(&str, &str); 4] = [
     ("aeron.cluster.election.status.interval", "20ms"),
 ];
 
+const NANOSECOND_CLOCK: &str = "io.aeron.cluster.NanosecondClusterClock";
+
 type OptionList = Vec<(&'static str, String)>;
 
 /// How a cluster is set up.
@@ -311,6 +313,18 @@ fn start_members(runner: &mut Runner<'_>, setup: Setup) -> Result<Vec<ProcessInd
     let members = runner.config.shape.members;
     let start = |member| runner.start("member", &member_options(runner, setup, member));
     (0..members).map(start).collect()
+}
+
+/// Starts the exchange on Aeron, with its best settings for syncs. Returns the trader's options.
+pub(crate) fn start_exchange(runner: &mut Runner<'_>) -> Result<OptionList, Failure> {
+    let (term, members) = (synced::WINDOW_100_B.term, runner.config.shape.members);
+    let channel = format!("aeron:udp?endpoint={}|term-length={term}", endpoint(members, 0));
+    let common = [("market-data", channel), ("aeron.cluster.clock", NANOSECOND_CLOCK.into())];
+    for member in 0..members {
+        let options = member_options(runner, Setup::Throughput(term), member);
+        runner.start("exchange", &[&options[..], &common].concat())?;
+    }
+    Ok([&client_options(runner, Setup::Throughput(term), 0)[..], &common].concat())
 }
 
 /// Options that all client programs share. A client has tuned options even if the members have

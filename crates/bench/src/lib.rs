@@ -25,6 +25,7 @@ mod report;
 mod roles;
 mod shape;
 mod side;
+mod trading;
 mod transfers;
 mod udp;
 mod warm_up;
@@ -34,12 +35,14 @@ use std::path::{Path, PathBuf};
 
 use cluster_service::ClusteredService;
 use coracle::typed::Typed;
+use order_book::command::Command;
 use runtime::config::Setting as _;
 use runtime::{Nanos, point};
 
 use pairs::{BenchConfig, Case, Sides};
 use shape::ClusterShape;
 use side::{AeronRoles, WorkDirectory};
+use trading::script::Script;
 
 /// Why a measurement has failed.
 pub type Failure = Box<dyn std::error::Error>;
@@ -47,8 +50,10 @@ pub type Failure = Box<dyn std::error::Error>;
 pub type Print = fn(fmt::Arguments<'_>) -> Result<(), Failure>;
 /// Makes, in a directory, the keys of this many members, `client.key` and `operator.key`.
 pub type CreateKeys = fn(&Path, u8) -> Result<(), Failure>;
+/// Reads a file of orders.
+pub type ReadOrders = fn(&Path) -> Result<Vec<Command>, Failure>;
 /// What the measurements need of the program `coracle`.
-type Program = (Print, CreateKeys);
+pub type Program = (Print, CreateKeys);
 
 #[allow(missing_docs)] // Clap would use the text as help.
 #[derive(clap::Args)]
@@ -69,6 +74,8 @@ enum Benchmark {
     Cluster(Box<ClusterArguments>),
     /// A ledger: a typed service with encryption, syncs, snapshots and its history on disk.
     Transfers(TransferArguments),
+    /// An exchange: answers, fills and market data of a typed order book.
+    Exchange(ExchangeArguments),
     /// The main cases in one run, as a page in Markdown with a chart.
     Figures(FigureArguments),
     /// The time to add a publication or a recording while there are few, and while there are many.
@@ -113,6 +120,20 @@ struct TransferArguments {
     settings: Settings,
     #[command(flatten)]
     ledger: LedgerArguments,
+}
+
+#[derive(clap::Args)]
+#[command(mut_arg("seconds", |it| it.default_value("60")))]
+struct ExchangeArguments {
+    #[command(flatten)]
+    settings: Settings,
+    /// Also measure a load that loops this file of real orders.
+    #[arg(long, value_name = "FILE")]
+    orders: Option<PathBuf>,
+    /// Measure only at these orders per second, as in `10k,100k`. By default, each load runs at
+    /// saturation, and then at half of Aeron's rate.
+    #[arg(long, value_name = "RATES", value_delimiter = ',', value_parser = rates::parse)]
+    rates: Vec<u32>,
 }
 
 #[derive(clap::Args)]
@@ -190,8 +211,11 @@ struct Settings {
 ///
 /// # Errors
 /// An argument is invalid, or a process or the output has failed.
-pub fn run(arguments: &Arguments, print: Print, create_keys: CreateKeys) -> Result<(), Failure> {
-    let program = (print, create_keys);
+pub fn run(
+    arguments: &Arguments,
+    program: Program,
+    read_orders: ReadOrders,
+) -> Result<(), Failure> {
     match &arguments.benchmark {
         Benchmark::Ipc(settings) => measure(settings, &ipc::CASES, program),
         Benchmark::Udp(settings) => measure(settings, &udp::CASES, program),
@@ -199,6 +223,7 @@ pub fn run(arguments: &Arguments, print: Print, create_keys: CreateKeys) -> Resu
         Benchmark::Growth(settings) => measure(settings, &growth::CASES, program),
         Benchmark::Cluster(arguments) => measure_cluster(arguments, program),
         Benchmark::Transfers(arguments) => measure_transfers(arguments, program),
+        Benchmark::Exchange(arguments) => measure_exchange(arguments, program, read_orders),
         Benchmark::Figures(FigureArguments { directory, settings, ledger }) => {
             let rivals = rivals(ledger)?;
             let (_directories, config) =
@@ -261,6 +286,24 @@ fn measure_transfers(arguments: &TransferArguments, program: Program) -> Result<
         prepare(&Settings { encrypted: true, ..settings.clone() }, program)?;
     let mut loads = transfers::LOADS.iter().filter(|it| it.title.contains(&settings.only));
     loads.try_for_each(|load| transfers::run(&config, load, ledger.accounts, &rivals).map(drop))
+}
+
+fn measure_exchange(
+    ExchangeArguments { settings, orders, rates }: &ExchangeArguments,
+    program: Program,
+    read_orders: ReadOrders,
+) -> Result<(), Failure> {
+    let real = orders.as_deref().map(read_orders).transpose()?;
+    if real.as_ref().is_some_and(|it| !it.iter().any(|it| matches!(it, Command::Place { .. }))) {
+        return Err("--orders: the file has only cancels".into());
+    }
+    let real = real.map(|it| ("real orders", Script::of(&it)));
+    let (_directories, mut config) = prepare(settings, program)?;
+    config.shape.sync_level = 1;
+    let loads =
+        real.into_iter().chain([("a third of the orders trade", Script::with_many_trades())]);
+    let mut loads = loads.filter(|it| it.0.contains(&settings.only));
+    loads.try_for_each(|(title, script)| trading::run(&config, (title, &script), rates))
 }
 
 fn rivals(arguments: &LedgerArguments) -> Result<Vec<transfers::Rival>, Failure> {

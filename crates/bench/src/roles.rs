@@ -20,6 +20,7 @@ mod cluster;
 mod connection;
 mod growth;
 mod schedule;
+mod trader;
 mod transfers;
 mod transport;
 
@@ -79,6 +80,7 @@ fn run_role(name: &str, options: &[String]) -> Result<(), Failure> {
         "load-at-rate" => cluster::load_at_rate(&options),
         "requests" => connection::requests(&options),
         "requests-at-rate" => connection::requests_at_rate(&options),
+        "trader" => trader::trader(&options),
         "transfers" => transfers::transfers(&options),
         "idle-connections" => connection::idle_connections(&options),
         "first-echo" => cluster::first_echo(&options),

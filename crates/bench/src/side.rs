@@ -7,15 +7,19 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use crate::Failure;
 
+macro_rules! java_sources {
+    ($($name:literal)*) => {
+        [$((concat!($name, ".java"), include_str!(concat!("java/", $name, ".java")))),*]
+    };
+}
+
 /// Sources of the Java programs that run the roles of the benchmarks on Aeron's side.
-const JAVA_SOURCES: [(&str, &str); 6] = [
-    ("Bench.java", include_str!("java/Bench.java")),
-    ("BenchTransport.java", include_str!("java/BenchTransport.java")),
-    ("BenchArchive.java", include_str!("java/BenchArchive.java")),
-    ("BenchCluster.java", include_str!("java/BenchCluster.java")),
-    ("BenchFixedRate.java", include_str!("java/BenchFixedRate.java")),
-    ("BenchRollingRestart.java", include_str!("java/BenchRollingRestart.java")),
-];
+const JAVA_SOURCES: [(&str, &str); 18] = java_sources!(
+    "Bench" "BenchTransport" "BenchArchive" "BenchCluster" "BenchExchange" "BenchFixedRate"
+    "BenchRollingRestart" "ExchangeService" "sbe/AnswerDecoder" "sbe/AnswerEncoder"
+    "sbe/EventDecoder" "sbe/EventEncoder" "sbe/Kind" "sbe/MessageHeaderDecoder"
+    "sbe/MessageHeaderEncoder" "sbe/MetaAttribute" "sbe/OrderDecoder" "sbe/OrderEncoder"
+);
 
 /// The JVM options with which Aeron was fastest.
 const JVM_OPTIONS: [&str; 12] = [
@@ -70,6 +74,7 @@ impl AeronRoles {
     pub(crate) fn prepare(jar: &str, work: &Path) -> Result<Self, Failure> {
         let classes = work.join("classes");
         std::fs::create_dir_all(&classes)?;
+        std::fs::create_dir_all(work.join("sbe"))?;
         let mut compiler = Command::new("javac");
         compiler.arg("-d").arg(&classes).args(["-cp", jar]);
         for (name, text) in JAVA_SOURCES {

@@ -186,7 +186,12 @@ fn main() -> ExitCode {
         Command::Orders(arguments) => showcase::orders::run(&arguments),
         #[cfg(feature = "bench")]
         Command::Bench(arguments) => {
-            bench::run(&arguments, terminal::output::print, control::keys::create_all)
+            let read_orders = |path: &_| Ok(showcase::orders::source::read(path)?.requests);
+            bench::run(
+                &arguments,
+                (terminal::output::print, control::keys::create_all),
+                read_orders,
+            )
         }
     };
     match result {

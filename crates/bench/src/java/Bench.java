@@ -142,7 +142,10 @@ public final class Bench {
                 case "archive" -> BenchArchive.archive(bench);
                 case "record" -> BenchArchive.record(bench);
                 case "replay" -> BenchArchive.replay(bench);
-                case "member" -> BenchCluster.member(bench);
+                case "member" -> BenchCluster.member(bench, new BenchCluster.Echo());
+                case "exchange" ->
+                    BenchCluster.member(bench, new ExchangeService(bench.text("market-data")));
+                case "trader" -> BenchExchange.trader(bench);
                 case "load" -> BenchCluster.load(bench);
                 case "load-at-rate" -> BenchFixedRate.loadAtRate(bench);
                 case "first-echo" -> BenchCluster.firstEcho(bench);

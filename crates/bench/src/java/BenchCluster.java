@@ -45,12 +45,12 @@ final class BenchCluster {
     record Member(ClusteredMediaDriver node, List<ClusteredServiceContainer> containers) {
     }
 
-    static void member(final Bench bench) throws InterruptedException {
-        launchMember(bench);
+    static void member(final Bench bench, final Service first) throws InterruptedException {
+        launchMember(bench, first);
         Bench.serve();
     }
 
-    static Member launchMember(final Bench bench) {
+    static Member launchMember(final Bench bench, final Service first) {
         final String directory = bench.text("directory");
         final String aeron = bench.text("dir");
         final MediaDriver.Context driver = new MediaDriver.Context()
@@ -80,7 +80,7 @@ final class BenchCluster {
                     .aeronDirectoryName(aeron)
                     .clusterDirectoryName(directory + "/cluster")
                     .serviceId(id)
-                    .clusteredService(new Echo(id == 0));
+                    .clusteredService(id == 0 ? first : new Service());
             if (!hasDefaultIdle) {
                 container.idleStrategySupplier(bench::idle);
             }
@@ -89,17 +89,9 @@ final class BenchCluster {
         return new Member(node, containers);
     }
 
-    /**
-     * Sends each message back, if it is the first service of its member. Other services only read
-     * the messages.
-     */
-    static final class Echo implements ClusteredService {
-        private final boolean isFirst;
-        private Cluster cluster;
-
-        Echo(final boolean isFirst) {
-            this.isFirst = isFirst;
-        }
+    /** A service that only reads the messages, and takes empty snapshots. */
+    static class Service implements ClusteredService {
+        Cluster cluster;
 
         @Override
         public void onStart(final Cluster cluster, final Image snapshotImage) {
@@ -118,16 +110,6 @@ final class BenchCluster {
         @Override
         public void onSessionMessage(final ClientSession session, final long timestamp,
             final DirectBuffer buffer, final int offset, final int length, final Header header) {
-            if (session == null || !isFirst) {
-                return;
-            }
-            long result;
-            while ((result = session.offer(buffer, offset, length)) < 0) {
-                if (result != Publication.ADMIN_ACTION && result != Publication.BACK_PRESSURED) {
-                    return;
-                }
-                cluster.idleStrategy().idle();
-            }
         }
 
         @Override
@@ -144,6 +126,21 @@ final class BenchCluster {
 
         @Override
         public void onTerminate(final Cluster cluster) {
+        }
+    }
+
+    /** Sends each message back. */
+    static final class Echo extends Service {
+        @Override
+        public void onSessionMessage(final ClientSession session, final long timestamp,
+            final DirectBuffer buffer, final int offset, final int length, final Header header) {
+            long result;
+            while (session != null && (result = session.offer(buffer, offset, length)) < 0) {
+                if (result != Publication.ADMIN_ACTION && result != Publication.BACK_PRESSURED) {
+                    return;
+                }
+                cluster.idleStrategy().idle();
+            }
         }
     }
 
@@ -243,14 +240,15 @@ final class BenchCluster {
         }
 
         @Override
-        public final void onMessage(final long clusterSessionId, final long timestamp,
+        public void onMessage(final long clusterSessionId, final long timestamp,
             final DirectBuffer buffer, final int offset, final int length, final Header header) {
             onEcho(length < Long.BYTES
                 ? sent.remove() : buffer.getLong(offset, ByteOrder.LITTLE_ENDIAN));
         }
 
         /** Called for each echo, with the time at which its message was sent. */
-        abstract void onEcho(long sent);
+        void onEcho(final long sent) {
+        }
     }
 
     /** Keeps a given number of messages in flight, and measures their round trips. */

@@ -109,10 +109,10 @@ final class BenchFixedRate extends BenchCluster.Session {
      * Counts latencies in nanoseconds with three significant digits. Each power of two has 1024
      * buckets of equal width, as in an HdrHistogram.
      */
-    private static final class Latencies {
+    static final class Latencies {
         private static final int SUB_BUCKETS = 1024;
         private final long[] counts = new long[54 * SUB_BUCKETS];
-        private long total;
+        long total;
 
         void clear() {
             Arrays.fill(counts, 0);

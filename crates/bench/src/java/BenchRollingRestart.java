@@ -20,7 +20,7 @@ final class BenchRollingRestart {
 
     /** A member that prints SERVING after its election, and shuts down cleanly on SIGTERM. */
     static void restartableMember(final Bench bench) throws InterruptedException {
-        final BenchCluster.Member member = BenchCluster.launchMember(bench);
+        final BenchCluster.Member member = BenchCluster.launchMember(bench, new BenchCluster.Echo());
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             CloseHelper.quietCloseAll(member.containers());
             member.node().close();

@@ -1,14 +1,14 @@
-//! Runs `coracle bench transfers` for a moment. Its figures are not judged, but its audits are.
+//! Runs `coracle bench` for a moment. Its figures are not judged, but its audits are.
 
 #![allow(clippy::unwrap_used)]
 
 use std::process::Command;
 
 /// The names of the rows of single runs.
-fn rows(further: &[&str]) -> Vec<String> {
+fn rows(arguments: &[&str]) -> Vec<String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_coracle"));
-    command.args("bench transfers --accounts 1000 --pairs 1 --seconds 1 --warm-up 1".split(' '));
-    let output = command.args(further).output().unwrap();
+    command.arg("bench").args(arguments);
+    let output = command.args("--pairs 1 --seconds 1 --warm-up 1".split(' ')).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).unwrap();
     let name = |line: &str| Some(line.strip_prefix("  1 ")?.split(' ').next()?.to_string());
@@ -17,7 +17,13 @@ fn rows(further: &[&str]) -> Vec<String> {
 
 #[test]
 fn the_ledger_passes_its_audit_with_keys_and_events() {
-    assert_eq!(rows(&["--only", "random ids"]), ["Coracle"]);
+    assert_eq!(rows(&["transfers", "--accounts", "1000", "--only", "random ids"]), ["Coracle"]);
+}
+
+#[test]
+fn the_exchange_makes_the_trades_of_another_order_book_also_with_keys() {
+    let arguments = ["exchange", "--encrypted", "--rates", "2k"];
+    assert_eq!(rows(&arguments), ["Coracle", "encrypted"]);
 }
 
 #[test]
@@ -40,5 +46,8 @@ fn the_page_of_figures_has_the_measured_case_and_no_path() {
 #[ignore = "needs PostgreSQL, whose programs POSTGRES_BIN names"]
 fn both_ledgers_pass_their_audits_under_each_load() {
     let programs = std::env::var("POSTGRES_BIN").unwrap();
-    assert_eq!(rows(&["--postgres", &programs]), ["Coracle", "PostgreSQL"].repeat(4));
+    assert_eq!(
+        rows(&["transfers", "--accounts", "1000", "--postgres", &programs]),
+        ["Coracle", "PostgreSQL"].repeat(4)
+    );
 }

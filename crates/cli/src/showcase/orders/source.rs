@@ -12,26 +12,11 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use order_book::book::Side;
+pub(crate) use order_book::command::Command as Request;
 use serde_json::Value;
 
 /// Prices and volumes are integers in units of 1e-8. A price or volume of 1 has this many units.
 pub(crate) const UNITS: i64 = 100_000_000;
-
-/// A request to the order book.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
-    /// Place a limit order.
-    Place {
-        id: u64,
-        side: Side,
-        /// Limit price, in units of 1e-8.
-        price: i64,
-        /// Volume, in units of 1e-8.
-        amount: i64,
-    },
-    /// Remove an order from the book.
-    Cancel { id: u64 },
-}
 
 /// Orders of an exchange, or generated ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

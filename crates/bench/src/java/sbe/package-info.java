@@ -1,0 +1,5 @@
+/* Generated SBE (Simple Binary Encoding) message codecs.*/
+/**
+ * null
+ */
+package sbe;
