@@ -115,7 +115,8 @@ impl Exchange {
         connection: ConnectionId,
         mut order: Order,
     ) -> Result<Answer, Rejection> {
-        if !acts_for_all(context.principal()) && context.principal() != principal_of(order.firm) {
+        let caller = context.principal();
+        if !acts_for_all(caller) && caller != principal_of(order.firm) {
             return Err(Rejection::OtherFirm);
         } else if order.amount <= 0 || order.price == i64::MIN {
             return Err(Rejection::BadOrder);

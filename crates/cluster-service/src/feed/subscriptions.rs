@@ -22,6 +22,10 @@ const CREDIT_BYTES: usize = 512 << 10;
 const PAGE_COST_BYTES: usize = 1 << 10;
 /// To pass over events counts against the rate with this part of their length.
 const SCAN_DIVISOR: usize = 8;
+/// So many times what the service emits does not count against the rate. Otherwise a fast service
+/// would leave even a single subscriber behind for ever.
+const FREE_FACTOR: usize = 4;
+const FREE_BYTES_MAX: usize = 4 << 20;
 /// When to try again if a file is being read, or an answer finds no room.
 const RETRY_INTERVAL: Nanos = Nanos::from_millis(1);
 
@@ -31,6 +35,25 @@ pub(super) struct Subscriptions {
     all: VecDeque<Subscription>,
     /// Nothing is to do before this time, while this event is the newest.
     idle: Option<(i64, Nanos)>,
+    free: FreeBytes,
+}
+
+/// What may still be pushed without counting against the rate.
+#[derive(Default)]
+struct FreeBytes {
+    left: usize,
+    /// The bytes that the service had emitted at the last round.
+    emitted: usize,
+}
+
+impl FreeBytes {
+    /// Returns the rest of `bytes`.
+    fn spend(&mut self, emitted: usize, bytes: usize) -> usize {
+        let growth = emitted.wrapping_sub(std::mem::replace(&mut self.emitted, emitted));
+        let free = FREE_BYTES_MAX.min(self.left + FREE_FACTOR * growth.min(FREE_BYTES_MAX));
+        self.left = free.saturating_sub(bytes);
+        bytes.saturating_sub(free)
+    }
 }
 
 /// A query that keeps a subscription alive, and when it has to be answered.
@@ -119,7 +142,7 @@ impl Subscriptions {
             }
         }
         self.idle = Some((newest, due));
-        (Work::done(round.bytes.min(1)).due(due), round.bytes)
+        (Work::done(round.bytes.min(1)).due(due), self.free.spend(tail.pushed_bytes, round.bytes))
     }
 }
 
@@ -178,5 +201,17 @@ impl Subscription {
         let (session_id, payload) = (self.session_id, &round.page[..]);
         round.bytes += payload.len() + PAGE_COST_BYTES;
         (round.send)(&ServiceAnswer { session_id, query_id, log_position: -1, status, payload })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subscribers_get_four_times_the_growth_for_free_and_save_up_only_so_much() {
+        let mut free = FreeBytes::default();
+        assert_eq!([free.spend(100, 300), free.spend(100, 300)], [0, 200]);
+        assert_eq!(free.spend(1 << 30, FREE_BYTES_MAX + 7), 7);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use runtime::snapshot_files::Chunk;
-use wire::cluster::feed::{FeedTail, Mark};
+use wire::cluster::feed::{FeedTail, HEADER_LENGTH, Mark};
 
 /// A chunk ends with its hour at the latest, so that old events of a quiet feed can be deleted.
 const HOUR_MS: i64 = 3_600_000;
@@ -21,12 +21,14 @@ pub(crate) struct Tail {
     pub(crate) released: i64,
     /// Whether the state waits for a fingerprint. It may then lack events that a quorum has.
     pub(crate) is_in_doubt: bool,
+    /// The stored length of what this process has emitted.
+    pub(crate) pushed_bytes: usize,
 }
 
 impl Default for Tail {
     fn default() -> Self {
-        let (open, sealed) = Default::default();
-        Self { open, sealed, chunk_length: 1 << 20, released: i64::MAX, is_in_doubt: false }
+        let (open, sealed, is_in_doubt, pushed_bytes) = Default::default();
+        Self { open, sealed, chunk_length: 1 << 20, released: i64::MAX, is_in_doubt, pushed_bytes }
     }
 }
 
@@ -39,6 +41,7 @@ impl Tail {
             self.sealed.push_back(std::mem::replace(&mut self.open, next));
         }
         self.open.push(time, event);
+        self.pushed_bytes = self.pushed_bytes.wrapping_add(HEADER_LENGTH + event.len());
     }
 
     #[inline]

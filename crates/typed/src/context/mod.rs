@@ -18,7 +18,7 @@ use wire::cluster::private_events::PrivateEvent;
 
 use self::connection::ConnectionId;
 use self::options::Options;
-use self::secret::Draws;
+use self::secret::{Draws, Salts};
 use self::timestamp::Timestamp;
 use self::topic_counts::TopicCounts;
 use crate::codec::Codec;
@@ -79,6 +79,7 @@ pub(crate) struct Effects {
     pub(crate) has_answered_err: bool,
     /// Whether the present secret has been used. This is no part of the state.
     pub(crate) has_drawn: bool,
+    pub(crate) salts: Salts,
     /// What `report` has returned since the checkpoint.
     pub(crate) reports: VecDeque<Result<u64, OutboxError>>,
 }
@@ -205,7 +206,9 @@ impl<S: Events> Context<'_, S> {
         &mut self,
         readers: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<usize, EventTooLong> {
-        let (salt, start) = (try_random_bytes(self), self.scope.effects.truncate());
+        // From format 9 on, an event gets its salt once its handler has taken effect.
+        let salt = if self.scope.is_strict { None } else { try_random_bytes(self) };
+        let start = self.scope.effects.truncate();
         PrivateEvent::begin(salt.unwrap_or_default(), readers, &mut self.scope.effects.bytes)
             .map(|()| start)
             .ok_or(UNENCODABLE_EVENT)

@@ -23,6 +23,24 @@ pub(crate) struct Draws<'a> {
     count: u64,
 }
 
+/// The last block of salts, with its secret and its number. It is no part of the state.
+#[derive(Default)]
+pub(crate) struct Salts(Option<(Secret, u64, [u8; 32])>);
+
+impl Salts {
+    /// The salt of the private event with this number. Eight events share the cost of a code.
+    pub(crate) fn get(&mut self, secret: &Secret, number: u64) -> [u8; 4] {
+        self.0.take_if(|it| it.1 != number / 8 || it.0 != *secret);
+        let (_, _, block) = self.0.get_or_insert_with(|| {
+            // No part and no draw has a message of this length.
+            let mut message = *b"salt........";
+            message[4..].copy_from_slice(&(number / 8).to_le_bytes());
+            (*secret, number / 8, secret.code_of(&message))
+        });
+        block.as_chunks().0[number as usize % 8]
+    }
+}
+
 impl Secret {
     pub(crate) fn add(&mut self, part: u64) {
         self.key = self.code_of(&part.to_le_bytes());
@@ -75,5 +93,18 @@ mod tests {
             values.map(|it| u32::from_be_bytes(it.unwrap())),
             [0x64a4_ef49, 0x93c8_063a, 0xea7e_96ad]
         );
+    }
+
+    #[test]
+    fn a_salt_follows_from_the_secret_and_its_number_whatever_was_asked_before() {
+        let (mut secret, mut salts, mut all) = (Secret::default(), Salts::default(), Vec::new());
+        for number in 0..40 {
+            if number % 13 == 0 {
+                secret.add(number);
+            }
+            let salt = salts.get(&secret, number);
+            assert!(salt == Salts::default().get(&secret, number) && !all.contains(&salt));
+            all.push(salt);
+        }
     }
 }

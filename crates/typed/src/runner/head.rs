@@ -57,6 +57,9 @@ pub(super) struct Head {
     pub(super) connections: Connections,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) topics: TopicCounts,
+    /// The private events of the versions that have choices.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) salt_count: u64,
 }
 
 impl Data for Head {}

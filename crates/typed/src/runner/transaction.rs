@@ -12,6 +12,7 @@ use cluster_service::library::{add_to_counter, on_failed_handler, reborrow};
 use cluster_service::managed::panic_text;
 use cluster_service::outbox::transaction as reports;
 use cluster_service::{Cluster, ClusterSessionId, Deduplication, Outbox};
+use wire::cluster::private_events::PrivateEvent;
 use wire::counters::table::service::FAILED_HANDLERS;
 
 use super::Runner;
@@ -275,10 +276,15 @@ impl Runner {
     #[inline]
     fn commit(&mut self, cluster: &mut Cluster<'_>, handler: Handler<'_>, position: i64) {
         reports::commit(&mut self.outbox, cluster);
-        let mut start = 0;
-        for &end in &self.effects.event_ends {
-            self.head.topics.count(&mut self.effects.bytes[start..end]);
-            let _checked = cluster.emit(&self.effects.bytes[start..end]);
+        let (Self { head, effects, .. }, mut start) = (&mut *self, 0);
+        for &end in &effects.event_ends {
+            let event = &mut effects.bytes[start..end];
+            head.topics.count(event);
+            if let Some(salt) = PrivateEvent::salt_mut(event).filter(|_| head.choices.is_some()) {
+                *salt = effects.salts.get(&head.secret, head.salt_count);
+                head.salt_count += 1;
+            }
+            let _checked = cluster.emit(event);
             start = end;
         }
         let length = if let Handler::Command(_, bytes) = handler { bytes.len() } else { 0 };

@@ -47,6 +47,12 @@ impl<'a> PrivateEvent<'a> {
         Some(())
     }
 
+    /// `None` for an event that is not private.
+    #[inline]
+    pub fn salt_mut(event: &mut [u8]) -> Option<&mut [u8; SALT_LENGTH]> {
+        event.starts_with(MARK).then(|| event[MARK.len()..].first_chunk_mut())?
+    }
+
     /// `None` for an event that every consumer may read.
     #[must_use]
     #[inline]

@@ -22,7 +22,7 @@ pub const RANDOM_FORMAT: u32 = 8;
 pub const DEFAULTS_FORMAT: u32 = 9;
 /// Raise this with each change of what format 9 stores or computes, until its sample data is
 /// committed. A build refuses the logs and snapshots of any other revision.
-const DEFAULTS_REVISION: i32 = 4;
+const DEFAULTS_REVISION: i32 = 5;
 /// How many [`Signal::Secret`]s make a new secret.
 pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them
