@@ -100,9 +100,9 @@ keys! {
     time_unit: TimeUnit = "ms", "UNIT", sets &[CLOCK];
     /// Instead of `services`: the name of the only service.
     service: String, "";
-    /// Names of the services, in the order of their ids. `coracle node` has `echo` and
-    /// `order-book`; in other programs, the names are only what tools print. With `none`, services
-    /// run in processes of their own (docs/operating/processes.md).
+    /// Names of the services, in the order of their ids. `coracle node` has `echo`, `order-book`
+    /// and `exchange`; in other programs, the names are only what tools print. With `none`,
+    /// services run in processes of their own (docs/operating/processes.md).
     services: Vec<String> = "echo", "SERVICE";
     /// This member's file of `coracle keys init`, for encryption with roles
     /// (docs/operating/keys.md).
