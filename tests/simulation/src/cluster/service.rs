@@ -268,6 +268,15 @@ impl HashChainService {
     }
 }
 
+/// An instance whose start has failed gets no `on_terminate`.
+impl Drop for HashChainService {
+    fn drop(&mut self) {
+        if self.gauge.is_some() {
+            lock(&self.oracle).on_terminated(self.member);
+        }
+    }
+}
+
 impl ClusteredService for HashChainService {
     /// Reads the records in the order in which they were written: state, timers, filler records,
     /// deduplication, outbox.
@@ -334,10 +343,6 @@ impl ClusteredService for HashChainService {
         cluster_service::library::set_feed_file_length(cluster, super::feed::FILE_LENGTH);
         lock(&self.oracle).on_started(self.member, self.state.count, self.state.hash);
         self.show_echoes();
-    }
-
-    fn on_terminate(&mut self, _: &mut Cluster<'_>) {
-        lock(&self.oracle).on_terminated(self.member);
     }
 
     fn on_session_open(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {

@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use coracle::typed::{Client, ClientError, Pending, Refusal, Subscription, Typed}
 use driver::config::Encryption;
 use exchange::{Answer, Command, Depth, Event, Exchange, Order, Side};
 use node::{Members, Settings};
+use runtime::active_clock::{ActiveClock, ActiveClockAgent};
 use runtime::random::Rng;
 use runtime::{Agent as _, Nanos, Now, Ports};
 use sim::{HostId, LinkFaults, ProcessId, World};
@@ -80,7 +82,12 @@ fn start_member(world: &mut World, host: HostId, id: usize) -> ProcessId {
     config.services[0].set("coracle.feed.multicast", GROUP).unwrap();
     let services = vec![Box::<Typed<Exchange>>::default() as _];
     let launch = |ports: &Ports| node::launch(config, services, Box::new(AcceptAll), ports, now);
-    world.spawn(host, |ports| vec![Box::new(launch(ports).unwrap().together())])
+    // Lets the node outlast a long pause, as on a real host.
+    let clock = Arc::new(ActiveClock::new(Nanos::from_millis(100), now));
+    world.spawn(host, |ports| {
+        let node = Box::new(launch(ports).unwrap().together());
+        vec![Box::new(ActiveClockAgent::new(node, clock))]
+    })
 }
 
 impl Market {
