@@ -62,6 +62,8 @@ pub(super) struct ServiceFaults {
     pub(super) had_other_state: bool,
     /// The number of an event at which the members in `other_states` must have ended.
     pub(super) last_event_of_other_states: Option<u64>,
+    /// When the check of those states has first seen the newest format.
+    pub(super) activated_since: Option<runtime::Nanos>,
     /// A message at which the main service schedules `burst_length` timers.
     timer_burst: FaultTrigger,
     burst_length: u64,

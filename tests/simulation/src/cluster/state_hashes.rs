@@ -37,7 +37,11 @@ impl SimulationRun {
         let was_barred = |member: &&usize| oracle.queries.barred_members.contains(member);
         let leader = barred.iter().filter(was_barred).find(|&&it| views[it].is_leading).copied();
         let is_overdue = majority_since.is_some_and(|since| now > since + DETECTION_TIME_MAX);
-        let is_due = is_overdue && !barred.is_empty() && self.is_activated();
+        // A member ends at a fingerprint, and the first one comes some time after the activation.
+        let since = &mut oracle.service_faults.activated_since;
+        let has_fingerprints =
+            self.is_activated() && now > *since.get_or_insert(now) + DETECTION_TIME_MAX;
+        let is_due = is_overdue && !barred.is_empty() && has_fingerprints;
         let count = oracle.event_count();
         let last = &mut oracle.service_faults.last_event_of_other_states;
         *last = last.or_else(|| is_due.then_some(count));
