@@ -58,6 +58,16 @@ struct Inbox {
     waker: Option<Waker>,
 }
 
+impl Inbox {
+    /// A later page shows that one was dropped. But nothing follows the notice that a group is
+    /// silent, and without it the subscriber would wait for that group.
+    fn admits(&self, pushed: &QueryResult) -> bool {
+        let is_silence = |it: &QueryResult| it.as_ref().is_ok_and(Vec::is_empty);
+        self.bytes < PUSHED_BYTES_MAX
+            || is_silence(pushed) && !self.pushed.back().is_some_and(is_silence)
+    }
+}
+
 impl QueryTable {
     /// Returns the id of the new query, and whether the worker has taken all earlier ones.
     pub(super) fn insert(&self, query: &[u8]) -> Result<(u64, bool), ConnectionError> {
@@ -151,8 +161,7 @@ impl QueryTable {
     pub(super) fn push(&self, pushed: impl Iterator<Item = (u64, QueryResult)>) {
         let (mut state, mut wakers) = (self.lock(), Vec::new());
         for (id, bytes) in pushed {
-            if let Some(inbox) = state.inboxes.get_mut(&id).filter(|it| it.bytes < PUSHED_BYTES_MAX)
-            {
+            if let Some(inbox) = state.inboxes.get_mut(&id).filter(|it| it.admits(&bytes)) {
                 inbox.bytes += length_of(&bytes);
                 inbox.pushed.push_back(bytes);
                 wakers.extend(inbox.waker.take());
@@ -230,4 +239,19 @@ impl QueryTable {
 
 fn length_of(pushed: &QueryResult) -> usize {
     size_of::<QueryResult>() + pushed.as_ref().map_or(0, Vec::len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_inbox_drops_pages_but_keeps_one_notice_of_silence() {
+        let table = QueryTable::default();
+        let id = table.open_inbox(None);
+        let lengths = [PUSHED_BYTES_MAX, 1, 0, 1, 0];
+        table.push(lengths.into_iter().map(|it| (id, Ok(vec![0; it]))));
+        let kept = std::iter::from_fn(|| table.take_pushed(id, Waker::noop()));
+        assert!(kept.map(|it| it.unwrap().len()).eq([PUSHED_BYTES_MAX, 0]));
+    }
 }
