@@ -33,6 +33,7 @@ pub use data::digits::Digits;
 pub use runner::{Typed, outbox_of, running};
 pub use service::Service;
 pub use service::declared::has_disconnects;
+pub use service::plain::{PlainCodec, PlainEvents, PlainMessages};
 pub use service::question::{QueryAnswerOf, QueryOf, Question, WithAnswer};
 pub use service::topic::Topic;
 pub use service::versions::Previous;

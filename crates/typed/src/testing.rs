@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use cluster_service::managed::ReleaseState;
 use cluster_service::testing::TestCluster;
-use cluster_service::{ClusteredService as _, FeedPlace, Query, query};
+use cluster_service::{
+    CloseReason, ClusterSessionId, ClusteredService as _, FeedPlace, Query, query,
+};
 use wire::cluster::private_events::{PrivateEvent, Reader};
 use wire::cluster::rules::{FORMAT, Limit, SECRET_PARTS, Signal};
 use wire::numbered::attachment::Attachment;
@@ -34,6 +36,7 @@ pub struct TestService<S> {
     /// For each connection, the number of its last command. Its client and epoch count from 1.
     numbers: Vec<i64>,
     connection: ConnectionId,
+    last_session: i64,
     /// How many events [`TestService::events`] has taken.
     taken_count: u64,
 }
@@ -41,7 +44,8 @@ pub struct TestService<S> {
 impl<S: Service> Default for TestService<S> {
     fn default() -> Self {
         let (cluster, connection) = (TestCluster::new(program()), ConnectionId(1, 0));
-        let mut this = Self { cluster, numbers: Vec::new(), connection, taken_count: 0 };
+        let (numbers, last_session) = (Vec::new(), SESSION);
+        let mut this = Self { cluster, numbers, connection, last_session, taken_count: 0 };
         this.signal(Signal::Format(FORMAT));
         this.signal(Signal::BeginWith(S::RULES, Declared::of::<S>().choices()));
         this.log_constants();
@@ -69,6 +73,26 @@ impl<S: Service> TestService<S> {
         self.connection
     }
 
+    /// Opens a connection of [plain messages](Service::PLAIN_MESSAGES). Commands stay in theirs.
+    pub fn connect_plain(&mut self) -> ConnectionId {
+        self.last_session += 1;
+        self.cluster.open(self.last_session);
+        ConnectionId::of_plain(ClusterSessionId(self.last_session))
+    }
+
+    /// Sends a plain message in such a connection.
+    pub fn send_plain(&mut self, connection: ConnectionId, message: &[u8]) {
+        let session = connection.plain_session().expect("it is from connect_plain");
+        self.cluster.message(session.0, message);
+        assert_eq!(self.cluster.failure, None);
+    }
+
+    /// Takes the answers and events that such a connection has received.
+    pub fn received_plain(&mut self, connection: ConnectionId) -> Vec<Vec<u8>> {
+        let own = self.cluster.sent.extract_if(.., |it| Some(it.0) == connection.plain_session());
+        own.map(|it| it.1).collect()
+    }
+
     /// Sends all later commands in an earlier connection.
     pub const fn set_connection(&mut self, connection: ConnectionId) -> &mut Self {
         self.connection = connection;
@@ -78,7 +102,11 @@ impl<S: Service> TestService<S> {
     /// Closes a connection, so that the service gets [`on_disconnect`](crate::OnDisconnect). If it
     /// was the one in use, later commands are sent in a new one.
     pub fn disconnect(&mut self, connection @ ConnectionId(epoch, _): ConnectionId) {
-        self.cluster.message(SESSION, &Attachment { client: epoch, epoch, session: None }.encode());
+        let farewell = Attachment { client: epoch, epoch, session: None };
+        match connection.plain_session() {
+            Some(session) => self.cluster.close(session.0, CloseReason::ClientAction),
+            None => self.cluster.message(SESSION, &farewell.encode()),
+        }
         assert_eq!(self.cluster.failure, None);
         if connection == self.connection {
             self.connect();
@@ -141,7 +169,7 @@ impl<S: Service> TestService<S> {
         while outbox_of(&self.cluster.service).kept(recipient) > 0 {
             let processed = received;
             let request = Acknowledgement { recipient, received, processed, wants_resend: true };
-            self.cluster.sent.clear();
+            self.cluster.sent.retain(|it| it.0.0 != SESSION);
             self.cluster.message(SESSION, &request.encode());
             for (header, it) in self.cluster.sent.iter().flat_map(|it| ReportHeader::decode(&it.1))
             {
@@ -253,9 +281,11 @@ impl<S: Service> TestService<S> {
         (cluster.time, cluster.timers) = (old.time, old.timers.clone());
         cluster.events = std::mem::take(&mut old.events);
         cluster.principal = std::mem::take(&mut old.principal);
-        cluster.open(SESSION);
-        let (numbers, Self { connection, taken_count, .. }) = (self.numbers.clone(), self);
-        TestService { cluster, numbers, connection: *connection, taken_count: *taken_count }
+        cluster.sent = std::mem::take(&mut old.sent);
+        (SESSION..=self.last_session).for_each(|it| cluster.open(it));
+        let Self { connection, last_session, taken_count, .. } = *self;
+        let numbers = self.numbers.clone();
+        TestService { cluster, numbers, connection, last_session, taken_count }
     }
 
     fn release_state(&mut self) -> ReleaseState {

@@ -93,9 +93,12 @@ impl Held {
     }
 
     /// Drops what clients have not taken in time, as it would be dropped without a wait.
-    pub(super) fn expire(&mut self, now: Nanos) {
+    pub(super) fn expire(&mut self, now: Nanos, mut on_dropped: impl FnMut(ClusterSessionId)) {
         if self.releasable() > 0 && now - *self.blocked_since.get_or_insert(now) >= PATIENCE {
-            self.send_released(|_| true);
+            self.send_released(|(session, _)| {
+                on_dropped(*session);
+                true
+            });
         }
     }
 }
@@ -140,9 +143,11 @@ mod tests {
         assert_eq!(sent(&mut held, 1), [2]);
         assert_eq!(sent(&mut held, 0), [1, 3]);
         add(&mut held, 1, 4);
-        [0, 999].into_iter().for_each(|millis| held.expire(Nanos::from_millis(millis)));
+        let mut dropped = Vec::new();
+        [0, 999].into_iter().for_each(|it| held.expire(Nanos::from_millis(it), |_| panic!()));
         assert!(held.takes());
-        held.expire(PATIENCE);
+        held.expire(PATIENCE, |session| dropped.push(session.0));
+        assert_eq!(dropped, [1]);
         assert!(!held.takes() && held.reserve(BYTES_MAX + 1).is_none());
     }
 }

@@ -1,6 +1,8 @@
 //! The open client sessions, and the publications on which the leader's service sends messages to
 //! the clients.
 
+use std::collections::BTreeSet;
+
 use client::{Handle, OfferError, Pending, Publication};
 use runtime::Nanos;
 use wire::cluster::ingress::{SESSION_HEADER_LENGTH, SessionMessageHeader};
@@ -40,6 +42,8 @@ pub(crate) struct Sessions {
     /// Whether a publication may be pending. While this is false, `poll` skips its search.
     has_pending: bool,
     pub(crate) held: Held,
+    /// See [`Egress::has_dropped`].
+    dropped: BTreeSet<ClusterSessionId>,
     answers: Answers,
     /// The handlers that have failed in the present call of the service.
     pub(super) failed_handlers: Vec<(i64, Option<String>)>,
@@ -107,6 +111,7 @@ impl Sessions {
         let Ok(at) = self.ids.binary_search(&id) else { return false };
         self.ids.remove(at);
         self.sessions.remove(at);
+        self.dropped.remove(&id);
         true
     }
 
@@ -150,6 +155,7 @@ impl Sessions {
         self.sessions.iter_mut().for_each(|session| session.publication = PublicationState::None);
         self.is_waiting = false;
         self.held.clear();
+        self.dropped.clear();
     }
 
     /// Precedes the messages of a batch of this session.
@@ -193,14 +199,15 @@ impl Sessions {
         if self.held.releasable() == 0 {
             return;
         }
-        let Self { ids, sessions, held, .. } = self;
+        let Self { ids, sessions, held, dropped, .. } = self;
         held.send_released(|(id, message)| {
-            match ids.binary_search(id).map(|at| &sessions[at].publication) {
-                Ok(PublicationState::Open(publication)) => {
-                    offer(publication, message, &[]) != Err(OfferError::BackPressured)
-                }
-                _ => true,
-            }
+            let result = match ids.binary_search(id).map(|at| &sessions[at].publication) {
+                Ok(PublicationState::Open(publication)) => offer(publication, message, &[]),
+                Ok(_) => Err(OfferError::NotConnected),
+                Err(_) => Ok(()),
+            };
+            dropped.extend(result.is_err_and(|it| it != OfferError::BackPressured).then_some(*id));
+            result != Err(OfferError::BackPressured)
         });
     }
 
@@ -272,7 +279,7 @@ impl Sessions {
         let (mut done, mut refused) = (0, None);
         self.is_waiting = false;
         self.send_released();
-        self.held.expire(now);
+        self.held.expire(now, |id| self.dropped.extend(self.ids.binary_search(&id).map(|_| id)));
         if !std::mem::take(&mut self.has_pending) {
             return (done, refused);
         }
@@ -348,6 +355,10 @@ impl Egress for Sessions {
         };
         let claim = claimed.map_err(send_error)?;
         Ok(MessageClaim::in_stream(claim, &header))
+    }
+
+    fn has_dropped(&self, session: ClusterSessionId) -> bool {
+        self.dropped.contains(&session)
     }
 
     fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {

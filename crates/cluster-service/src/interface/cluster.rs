@@ -103,6 +103,12 @@ pub trait Egress {
         None
     }
 
+    /// Whether this leader has accepted a message to the session, and has given up sending it.
+    fn has_dropped(&self, session: ClusterSessionId) -> bool {
+        let _ = session;
+        false
+    }
+
     /// See [`library::on_failed_handler`].
     fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {
         let _ = (position, cause);

@@ -5,6 +5,7 @@ mod cluster_control;
 mod connection;
 mod hung_service;
 mod node;
+mod plain_messages;
 mod queries;
 mod releases;
 mod service_endings;

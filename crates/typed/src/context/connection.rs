@@ -2,15 +2,28 @@
 
 use std::fmt;
 
+use cluster_service::ClusterSessionId;
 use derive::{Data, DiskKey};
 use serde::{Deserialize, Serialize};
 
-/// A client's process across all its sessions, or one WebSocket. No two connections of a cluster
-/// have the same id.
+/// A client's process across all its sessions, one WebSocket, or one session of plain messages. No
+/// two connections of a cluster have the same id.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Data, DiskKey,
 )]
 pub struct ConnectionId(pub(crate) i64, pub(crate) u64);
+
+impl ConnectionId {
+    /// The epochs of numbered clients count from 1.
+    pub(crate) const fn of_plain(session: ClusterSessionId) -> Self {
+        Self(0, session.0.cast_unsigned())
+    }
+
+    #[inline]
+    pub(crate) const fn plain_session(self) -> Option<ClusterSessionId> {
+        if self.0 == 0 { Some(ClusterSessionId(self.1.cast_signed())) } else { None }
+    }
+}
 
 impl fmt::Display for ConnectionId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

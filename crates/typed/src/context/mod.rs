@@ -8,6 +8,7 @@ pub(crate) mod topic_counts;
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
+use std::ops::Range;
 
 use cluster_service::library::{UNENCODABLE_EVENT, unreadable_event};
 use cluster_service::{
@@ -75,6 +76,7 @@ pub(crate) struct Effects {
     /// The events of the present handler, and where each ends. Other bytes may follow.
     pub(crate) bytes: Vec<u8>,
     pub(crate) event_ends: Vec<usize>,
+    pub(crate) sent: Sent,
     pub(crate) wants_undo: bool,
     pub(crate) has_answered_err: bool,
     /// Whether the present secret has been used. This is no part of the state.
@@ -84,7 +86,22 @@ pub(crate) struct Effects {
     pub(crate) reports: VecDeque<Result<u64, OutboxError>>,
 }
 
+/// What the present handler sends to sessions of plain messages.
+#[derive(Default)]
+pub(crate) struct Sent {
+    pub(crate) messages: Vec<(ClusterSessionId, Range<usize>)>,
+    pub(crate) bytes: Vec<u8>,
+}
+
 impl Effects {
+    /// Drops what the handler before has emitted and sent.
+    #[inline]
+    pub(crate) fn clear(&mut self) {
+        self.event_ends.clear();
+        self.sent.messages.clear();
+        self.sent.bytes.clear();
+    }
+
     /// Drops the bytes after the events, and returns where those end.
     #[inline]
     pub(crate) fn truncate(&mut self) -> usize {

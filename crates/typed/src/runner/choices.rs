@@ -15,6 +15,7 @@ pub(super) struct LoggedChoices {
     err_keeps_changes: bool,
     admits_users: bool,
     admits_services: bool,
+    admits_plain: bool,
     /// The first rules that had choices; 0 in a cluster that began with them.
     since: u32,
 }
@@ -43,14 +44,20 @@ impl Runner {
         self.head.choices.is_some_and(|it| it.admits_services)
     }
 
+    #[inline]
+    pub(super) fn admits_plain(&self) -> bool {
+        self.head.choices.is_some_and(|it| it.admits_plain)
+    }
+
     /// Called where a version begins. Before format 9 it keeps the earlier behaviour.
     pub(super) fn log_choices(&mut self, since: u32, choices: Choices) {
-        let Choices { err_keeps_changes, admits_users, admits_services } = choices;
+        let Choices { err_keeps_changes, admits_users, admits_services, admits_plain } = choices;
         let since = self.head.choices.map_or(since, |it| it.since.min(since));
         self.head.choices = (self.head.format >= DEFAULTS_FORMAT).then_some(LoggedChoices {
             err_keeps_changes,
             admits_users,
             admits_services,
+            admits_plain,
             since,
         });
     }
@@ -60,15 +67,19 @@ impl Runner {
         self.undoes_err = false;
         self.disconnects = disconnects_of(&*self.service);
         let Some((logged, declared)) = self.in_force() else { return };
-        let LoggedChoices { err_keeps_changes, admits_users, admits_services, .. } = logged;
+        let LoggedChoices {
+            err_keeps_changes, admits_users, admits_services, admits_plain, ..
+        } = logged;
         self.undoes_err = declared.answers_result && !err_keeps_changes;
-        let choices = Choices { err_keeps_changes, admits_users, admits_services };
+        let choices = Choices { err_keeps_changes, admits_users, admits_services, admits_plain };
         self.warning = (declared.choices() != choices).then(|| {
             format!(
                 "rules {} began with ERR_KEEPS_CHANGES = Some({err_keeps_changes}), ADMITS_USERS = \
-                 {admits_users} and ADMITS_SERVICES = {admits_services}, which stay in force: \
-                 raise RULES for the values of this program (docs/services/service-versions.md)",
-                self.head.rules
+                 {admits_users}, ADMITS_SERVICES = {admits_services} and {} PLAIN_MESSAGES, which \
+                 stay in force: raise RULES for the values of this program \
+                 (docs/services/service-versions.md)",
+                self.head.rules,
+                if admits_plain { "with" } else { "without" },
             )
         });
     }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_service::ClusterSessionId;
 use serde::{Deserialize, Serialize};
 use wire::numbered::connections::{Ended, TIMEOUTS_MS};
 
@@ -29,6 +30,8 @@ pub(super) struct Connections {
     patient_until: i64,
     /// By epoch.
     clients: BTreeMap<i64, Client>,
+    /// The principals of the open sessions that have sent a plain message.
+    plain: BTreeMap<i64, String>,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -101,6 +104,23 @@ impl Connections {
         let connection = client.sockets.entry(socket).or_insert_with(new);
         connection.heard_at = heard_at;
         Some(connection)
+    }
+
+    pub(super) fn enter_plain<'a>(
+        &mut self,
+        session: ClusterSessionId,
+        principal: impl FnOnce() -> &'a str,
+    ) {
+        self.plain.entry(session.0).or_insert_with(|| principal().into());
+    }
+
+    /// A connection of plain messages ends with its session.
+    pub(super) fn close_plain(&mut self, session: ClusterSessionId, has_timed_out: bool) -> Ends {
+        let connection = ConnectionId::of_plain(session);
+        let cause = if has_timed_out { DisconnectCause::Silent } else { DisconnectCause::Closed };
+        let end = self.plain.remove(&session.0);
+        let end = end.map(|principal| Disconnect { connection, principal, cause });
+        Ends { disconnects: Vec::from_iter(end), notices: Vec::new() }
     }
 
     /// A client or a gateway has closed a connection, and will not use its id again.

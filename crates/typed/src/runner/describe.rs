@@ -46,6 +46,7 @@ impl Runner {
             let word = if it.is_question() { "whether" } else { "that" };
             return format!("{word} recipient {} has report {}", it.recipient, it.processed);
         }
+        let message = bytes;
         let (socket, bytes) = Socket::split(bytes);
         let envelope @ Envelope { payload: command, .. } = Envelope::open(bytes);
         match socket.map(|it| it.event) {
@@ -55,7 +56,9 @@ impl Runner {
             }
             _ => {}
         }
-        let text = self.in_any_version(|it| it.command_text(command).ok()).unwrap_or_else(|| {
+        let text = self.in_any_version(|it| it.command_text(command).ok());
+        let text = text.or_else(|| self.in_any_version(|it| it.plain_command_text(message)));
+        let text = text.unwrap_or_else(|| {
             let cause = self.service.command_text(command).err().unwrap_or_default();
             format!("no command: {cause:?}")
         });

@@ -101,9 +101,13 @@ impl Runner {
         session: ClusterSessionId,
         reason: CloseReason,
     ) {
-        if self.head.connections.on_session_close(session.0, reason == CloseReason::Timeout) {
+        let has_timed_out = reason == CloseReason::Timeout;
+        if self.head.connections.on_session_close(session.0, has_timed_out) {
             self.begin_checks(cluster);
         }
+        self.backlog.forget(session);
+        let ends = self.head.connections.close_plain(session, has_timed_out);
+        self.tell(cluster, ends, 1);
     }
 
     /// Follows an election.

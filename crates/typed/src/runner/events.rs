@@ -12,6 +12,7 @@ use wire::numbered::envelope::Envelope;
 use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
+use super::plain::is_plain;
 use super::transaction::{Handler, Sender};
 use crate::codec::Refusal::{self, Disconnected, Forbidden, Invalid, QuotaExceeded, UnknownField};
 use crate::context::connection::ConnectionId;
@@ -35,6 +36,9 @@ impl Runner {
                 self.outbox.on_message_if(cluster, session, message, |_, _| admits == Ok(true));
             }
             return;
+        }
+        if self.admits_plain() && is_plain(message) {
+            return self.on_plain_message(cluster, session, message);
         }
         if self.watches() && self.hear(cluster, session, message) {
             return;

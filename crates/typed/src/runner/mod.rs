@@ -1,6 +1,7 @@
 //! [`Typed`]: runs a [`Service`] as a `ClusteredService`.
 
 mod background;
+mod backlog;
 pub(crate) mod choices;
 mod connections;
 mod conversion;
@@ -13,6 +14,7 @@ mod head;
 mod limits;
 mod migration;
 mod offers;
+mod plain;
 mod preparation;
 mod releases;
 mod room;
@@ -47,6 +49,7 @@ use crate::service::decoded::Decoded;
 use crate::service::rules::Rules;
 use crate::service::versions::{Version, versions_of};
 use background::Unwritten;
+use backlog::Backlog;
 use copies::Copies;
 use disk::Disk;
 use head::Head;
@@ -95,6 +98,7 @@ struct Runner {
     head: Head,
     answers: Deduplication,
     outbox: Outbox,
+    backlog: Backlog,
     /// What an operator or another member has said to skip.
     to_skip: BTreeSet<i64>,
     /// While a command, a timer or a migration runs: the position that would skip it.
@@ -194,9 +198,10 @@ impl<S: Service> ClusteredService for Typed<S> {
 
     fn do_background_work(&mut self, cluster: &mut Cluster<'_>, now: Now) -> Work {
         self.runner.publish_sizes(cluster, now.mono);
+        let sent = self.runner.backlog.flush(cluster, now.mono);
         match self.runner.preparation {
-            Some(_) => self.runner.continue_preparation(now.mono),
-            None => Work::NONE,
+            Some(_) => sent.and(self.runner.continue_preparation(now.mono)),
+            None => sent,
         }
     }
 
@@ -284,6 +289,7 @@ impl Runner {
             head: Head::default(),
             answers: Deduplication::marked_only(DeduplicationLimits::default()),
             outbox: Outbox::default(),
+            backlog: Backlog::default(),
             to_skip: BTreeSet::new(),
             running: None,
             handler_mark: HandlerMark::default(),

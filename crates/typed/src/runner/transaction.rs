@@ -144,7 +144,11 @@ impl Handler<'_> {
     /// What takes the place of the session's principal.
     #[inline]
     fn caller<'a>(self, answers: &'a Deduplication, offerer: &'a str) -> Option<&'a [u8]> {
-        self.sender()?.session.map_or(Some(offerer.as_bytes()), |_| answers.caller())
+        match self.sender()? {
+            Sender { session: None, .. } => Some(offerer.as_bytes()),
+            Sender { connection: Some(it), .. } if it.plain_session().is_some() => None,
+            Sender { .. } => answers.caller(),
+        }
     }
 }
 
@@ -268,7 +272,7 @@ impl Runner {
             effects.reports.clear();
             run.begin(&mut *self.service, self.undoes_err);
         }
-        effects.event_ends.clear();
+        effects.clear();
         (effects.wants_undo, effects.has_answered_err) = (false, false);
         reports::begin(&mut self.outbox);
     }
@@ -276,7 +280,7 @@ impl Runner {
     #[inline]
     fn commit(&mut self, cluster: &mut Cluster<'_>, handler: Handler<'_>, position: i64) {
         reports::commit(&mut self.outbox, cluster);
-        let (Self { head, effects, .. }, mut start) = (&mut *self, 0);
+        let (head, effects, mut start) = (&mut self.head, &mut self.effects, 0);
         for &end in &effects.event_ends {
             let event = &mut effects.bytes[start..end];
             head.topics.count(event);
@@ -286,6 +290,9 @@ impl Runner {
             }
             let _checked = cluster.emit(event);
             start = end;
+        }
+        for (session, range) in &effects.sent.messages {
+            self.backlog.send(cluster, *session, &effects.sent.bytes[range.clone()]);
         }
         let length = if let Handler::Command(_, bytes) = handler { bytes.len() } else { 0 };
         self.run.debt = self.run.debt.saturating_sub(SHARE_BYTES + length);
@@ -318,7 +325,7 @@ impl Runner {
             if let Handler::Command(sender, _) = handler {
                 handler = Handler::Command(sender, &run.bytes[command]);
             }
-            effects.event_ends.clear();
+            effects.clear();
             answer.clear();
             let scope = Scope {
                 cluster: reborrow(cluster),

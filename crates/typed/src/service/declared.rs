@@ -16,6 +16,7 @@ pub(crate) struct Declared {
     pub(crate) err_keeps_changes: Option<bool>,
     pub(crate) admits_users: bool,
     admits_services: bool,
+    admits_plain: bool,
     has_disconnects: fn() -> bool,
     pub(crate) answers_result: bool,
     lacks_may_receive: fn() -> bool,
@@ -27,6 +28,7 @@ impl Declared {
             err_keeps_changes: S::ERR_KEEPS_CHANGES,
             admits_users: S::ADMITS_USERS,
             admits_services: S::ADMITS_SERVICES,
+            admits_plain: S::PLAIN_MESSAGES.is_some(),
             has_disconnects: has_disconnects::<S>,
             answers_result: S::Answer::IS_ERR.is_some(),
             lacks_may_receive: lacks_may_receive::<S>,
@@ -35,8 +37,8 @@ impl Declared {
 
     pub(crate) fn choices(self) -> Choices {
         let err_keeps_changes = self.err_keeps_changes.unwrap_or(false);
-        let Self { admits_users, admits_services, .. } = self;
-        Choices { err_keeps_changes, admits_users, admits_services }
+        let Self { admits_users, admits_services, admits_plain, .. } = self;
+        Choices { err_keeps_changes, admits_users, admits_services, admits_plain }
     }
 
     /// Whether the version would behave otherwise before format 9.

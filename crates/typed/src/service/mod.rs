@@ -2,6 +2,7 @@
 
 pub(crate) mod declared;
 pub(crate) mod decoded;
+pub(crate) mod plain;
 pub(crate) mod question;
 pub(crate) mod rules;
 pub(crate) mod topic;
@@ -9,6 +10,7 @@ pub(crate) mod versions;
 
 use std::cell::Cell;
 
+use self::plain::PlainMessages;
 use self::question::{QueryAnswerOf, QueryOf, Question};
 use self::versions::Previous;
 use crate::context::options::Options;
@@ -63,6 +65,11 @@ pub trait Service: State {
     /// principal `service:` and that service's id (docs/services/several.md). A change takes effect
     /// only with higher `RULES`.
     const ADMITS_SERVICES: bool = false;
+
+    /// With `Some(PlainMessages::new())`, the service also executes what Aeron's own clients send,
+    /// in its [`PlainCodec`](crate::PlainCodec) (docs/services/plain-messages.md). A change takes
+    /// effect only with higher `RULES`.
+    const PLAIN_MESSAGES: Option<PlainMessages<Self>> = None;
 
     /// Executes a command. An answer that is an `Err` undoes it, and so do a panic and
     /// [`Context::undo`].

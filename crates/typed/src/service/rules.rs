@@ -1,6 +1,7 @@
 //! [`Rules`]: a service without its types, so that a runner can go from one version to the next.
 
 use std::any::Any;
+use std::panic::catch_unwind;
 
 use cluster_service::disk::Visit;
 use cluster_service::{Query, StateHasher};
@@ -9,6 +10,7 @@ use serde_json::json;
 use crate::codec::messages::decode_data;
 use crate::codec::unknown_fields::{Decoding, decode_known};
 use crate::codec::{Codec, EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal, explain, text};
+use crate::context::connection::ConnectionId;
 use crate::context::options::Options;
 use crate::context::{Context, QueryContext, Scope};
 use crate::data::Data as _;
@@ -100,6 +102,7 @@ pub(crate) trait Rules: Any + Send {
         command: (&[u8], Option<&mut Decoded>),
         answer: &mut Vec<u8>,
     ) -> Outcome;
+    fn encode_plain_refusal(&self, refusal: Refusal, message: &[u8], target: &mut Vec<u8>);
     fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome;
     /// The answer to a query that asks why a request is invalid; `None` for any other query.
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String>;
@@ -135,6 +138,7 @@ pub(crate) trait Rules: Any + Send {
     /// all stored fields were unchanged.
     fn roll_back_rebuilt(&mut self, saved: &mut [SavedRebuilt], is_unchanged: bool) -> bool;
     fn command_text(&self, bytes: &[u8]) -> Result<String, String>;
+    fn plain_command_text(&self, bytes: &[u8]) -> Option<String>;
     fn query_text(&self, bytes: &[u8]) -> Result<String, String>;
     fn answer_text(&self, bytes: &[u8]) -> Result<String, String>;
 }
@@ -160,16 +164,25 @@ impl<S: Service> Rules for S {
         (command, ahead): (&[u8], Option<&mut Decoded>),
         answer: &mut Vec<u8>,
     ) -> Outcome {
+        if scope.connection.and_then(ConnectionId::plain_session).is_some() {
+            let codec = S::PLAIN_MESSAGES.ok_or(Refusal::Invalid)?;
+            let decoded = (codec.decode_command)(command).ok_or(Refusal::Invalid)?;
+            (codec.encode_answer)(&execute(self, scope, decoded), command, answer);
+            return Ok(());
+        }
         let position = scope.cluster.position().0;
         let decoded = match ahead.and_then(|it| it.take::<S>(position)) {
             Some(decoded) => decoded,
             None => decode_known(command, (scope.is_exact, scope.is_strict), answer)
                 .inspect(|it| ignoring_panics(|ahead| self.look_ahead(ahead, it)))?,
         };
-        let (is_strict, mut context) = (scope.is_strict, Context::new(scope));
-        let result = self.execute(&mut context, decoded);
-        context.note_answer(&result);
+        let is_strict = scope.is_strict;
+        let result = execute(self, scope, decoded);
         Codec::of(command).encode_data(&result, answer, is_strict).map_err(|_| Refusal::Unencodable)
+    }
+
+    fn encode_plain_refusal(&self, refusal: Refusal, message: &[u8], target: &mut Vec<u8>) {
+        S::PLAIN_MESSAGES.iter().for_each(|it| (it.encode_refusal)(refusal, message, target));
     }
 
     fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome {
@@ -330,6 +343,11 @@ impl<S: Service> Rules for S {
         decode_data::<S::Command>(bytes).map(|it| text(&it))
     }
 
+    fn plain_command_text(&self, bytes: &[u8]) -> Option<String> {
+        let decode = S::PLAIN_MESSAGES?.decode_command;
+        catch_unwind(|| decode(bytes)).ok()?.map(|it| text(&it))
+    }
+
     fn query_text(&self, bytes: &[u8]) -> Result<String, String> {
         decode_data::<QueryOf<S>>(bytes).map(|it| text(&it))
     }
@@ -338,6 +356,14 @@ impl<S: Service> Rules for S {
         let of_query = |_| decode_data::<QueryAnswerOf<S>>(bytes).map(|it| text(&it));
         decode_data::<S::Answer>(bytes).map(|it| text(&it)).or_else(of_query)
     }
+}
+
+#[inline]
+fn execute<S: Service>(service: &mut S, scope: Scope<'_>, command: S::Command) -> S::Answer {
+    let mut context = Context::new(scope);
+    let answer = service.execute(&mut context, command);
+    context.note_answer(&answer);
+    answer
 }
 
 fn describe_types(

@@ -6,6 +6,7 @@ mod edits;
 mod events;
 mod hash_tables;
 mod indexes;
+mod plain;
 mod schemas;
 mod shapes;
 mod snapshots;

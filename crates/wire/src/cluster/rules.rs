@@ -22,7 +22,7 @@ pub const RANDOM_FORMAT: u32 = 8;
 pub const DEFAULTS_FORMAT: u32 = 9;
 /// Raise this with each change of what format 9 stores or computes, until its sample data is
 /// committed. A build refuses the logs and snapshots of any other revision.
-const DEFAULTS_REVISION: i32 = 5;
+const DEFAULTS_REVISION: i32 = 6;
 /// How many [`Signal::Secret`]s make a new secret.
 pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them
@@ -162,6 +162,8 @@ pub struct Choices {
     pub admits_users: bool,
     /// Whether the service executes what other services offer.
     pub admits_services: bool,
+    /// Whether it executes messages without a number.
+    pub admits_plain: bool,
 }
 
 impl Choices {
@@ -171,13 +173,15 @@ impl Choices {
         self.err_keeps_changes as i32
             | (self.admits_users as i32) << 1
             | (self.admits_services as i32) << 2
+            | (self.admits_plain as i32) << 3
     }
 
     /// The reverse of [`Choices::bits`].
     #[must_use]
     pub const fn of_bits(bits: i32) -> Self {
         let (admits_users, admits_services) = (bits & 2 != 0, bits & 4 != 0);
-        Self { err_keeps_changes: bits & 1 != 0, admits_users, admits_services }
+        let (err_keeps_changes, admits_plain) = (bits & 1 != 0, bits & 8 != 0);
+        Self { err_keeps_changes, admits_users, admits_services, admits_plain }
     }
 }
 

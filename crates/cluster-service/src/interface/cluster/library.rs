@@ -10,7 +10,7 @@ use wire::counters::table::service::{TABLE_BYTES, TABLE_ROWS};
 use super::emit::Cause;
 use super::{Cluster, EventTooLong, Gauge, Gauges};
 use crate::interface::managed::TableSize;
-use crate::interface::service::TimerId;
+use crate::interface::service::{ClusterSessionId, TimerId};
 use crate::interface::timeline::Timeline;
 
 /// The error for an event that its codec cannot encode.
@@ -35,6 +35,12 @@ pub fn reborrow<'a>(cluster: &'a mut Cluster<'_>) -> Cluster<'a> {
         cluster;
     let (aeron, tail, timeline, format) = (*aeron, tail.as_deref_mut(), *timeline, *format);
     Cluster { event, requests, egress: *egress, gauges, failure, aeron, tail, timeline, format }
+}
+
+/// See [`Egress::has_dropped`](super::Egress::has_dropped).
+#[must_use]
+pub fn has_dropped(cluster: &Cluster<'_>, session: ClusterSessionId) -> bool {
+    cluster.egress.has_dropped(session)
 }
 
 /// Asks for an entry of the log. All members ask, and the leader appends it.
