@@ -124,7 +124,9 @@ impl Exchange {
             return Err(Rejection::DuplicateOrder);
         }
         let (amount, mut trades) = (order.amount, 0);
-        while let Some((key, maker)) = self.best_match(&order).filter(|_| order.amount > 0) {
+        while order.amount > 0
+            && let Some((key, maker)) = self.best_match(&order)
+        {
             order.amount -= self.trade(context, (key, maker), &order);
             trades += 1;
         }

@@ -1,5 +1,6 @@
 //! [`Digits`]: an integer that JavaScript does not round.
 
+use std::any::type_name;
 use std::fmt::{self, Display};
 use std::marker::PhantomData;
 
@@ -43,6 +44,14 @@ impl<T: Display + Serialize> Serialize for Digits<T> {
 
 /// Inside a tagged enum, serde calls every encoding human-readable. So this takes the forms of all.
 struct AnyForm<T>(PhantomData<T>);
+
+/// Whether a visitor is that of a [`Digits`] of 64 bits. A visitor has no `TypeId`, because it may
+/// borrow.
+#[inline]
+pub(crate) fn reads_digits<V>() -> bool {
+    type_name::<V>() == type_name::<AnyForm<i64>>()
+        || type_name::<V>() == type_name::<AnyForm<u64>>()
+}
 
 macro_rules! integers {
     ($($type:ty, $pattern:literal;)*) => {$(

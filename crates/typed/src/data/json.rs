@@ -37,14 +37,24 @@ pub(crate) fn may_lose_digits(text: &[u8]) -> bool {
 /// Also looks into strings, because the keys of a map may be floats.
 fn has_long_number(text: &[u8]) -> bool {
     let is_sign = |byte: &u8| matches!(byte, b'.' | b'+' | b'-');
-    text.split(|byte| !byte.is_ascii_alphanumeric() && !is_sign(byte)).any(|word| {
-        let is_exponent = |byte: &u8| matches!(byte, b'e' | b'E');
-        matches!(word, [b'0'..=b'9' | b'-', ..])
-            && (word.len() > INTEGER_LENGTH_MAX
-                || (word.len() > DECIMAL_LENGTH_MAX && word.contains(&b'.'))
-                || word.iter().any(is_exponent))
-            && word.iter().all(|byte| byte.is_ascii_digit() || is_sign(byte) || is_exponent(byte))
-    })
+    // Such a number has a digit before a point or an exponent, or else very many digits.
+    let (mut digits, mut may_have) = (0, false);
+    for byte in text {
+        may_have |= (digits > 0) & matches!(byte, b'.' | b'e' | b'E');
+        digits = if byte.is_ascii_digit() | matches!(byte, b'+' | b'-') { digits + 1 } else { 0 };
+        may_have |= digits > INTEGER_LENGTH_MAX;
+    }
+    may_have
+        && text.split(|byte| !byte.is_ascii_alphanumeric() && !is_sign(byte)).any(|word| {
+            let is_exponent = |byte: &u8| matches!(byte, b'e' | b'E');
+            matches!(word, [b'0'..=b'9' | b'-', ..])
+                && (word.len() > INTEGER_LENGTH_MAX
+                    || (word.len() > DECIMAL_LENGTH_MAX && word.contains(&b'.'))
+                    || word.iter().any(is_exponent))
+                && word
+                    .iter()
+                    .all(|byte| byte.is_ascii_digit() || is_sign(byte) || is_exponent(byte))
+        })
 }
 
 #[cfg(test)]

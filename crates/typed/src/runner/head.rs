@@ -55,7 +55,7 @@ pub(super) struct Head {
     /// Empty unless the service has `Disconnects`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) connections: Connections,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default, skip_serializing_if = "TopicCounts::is_empty")]
     pub(super) topics: TopicCounts,
     /// The private events of the versions that have choices.
     #[serde(default, skip_serializing_if = "is_default")]

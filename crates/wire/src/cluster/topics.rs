@@ -101,7 +101,9 @@ impl TopicFilter {
     #[inline]
     #[must_use]
     pub fn admits(&self, topic: &[u8]) -> bool {
-        self.0.is_empty() || self.0.binary_search_by(|it| it.as_bytes().cmp(topic)).is_ok()
+        // Names are short, so a call of `memcmp` would take longer than the comparison.
+        let compare = |name: &String| name.as_bytes().iter().cmp(topic);
+        self.0.is_empty() || self.0.binary_search_by(compare).is_ok()
     }
 }
 

@@ -12,13 +12,15 @@ use serde::{Deserialize, Deserializer};
 use serde_path_to_error::{Segment, Track};
 
 use crate::codec::reread;
+use crate::data::digits::reads_digits;
 
 /// All that reads requests uses this, so that the decoders of a type are compiled only once.
 pub(crate) struct Watched<T> {
     pub(crate) value: T,
     /// How many values the type has passed over.
     pub(super) ignored: usize,
-    /// Whether it has asked for a value of any kind, as serde does to fill its buffer.
+    /// Whether it has asked for a value of any kind, as serde does to fill its buffer. `Digits`
+    /// asks so too, but hides no field.
     pub(crate) is_buffered: bool,
 }
 
@@ -27,7 +29,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Watched<T> {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         let notes = Notes::allowing(usize::MAX);
         let value = T::deserialize(Watch(input, &notes))?;
-        Ok(Self { value, ignored: notes.ignored.get(), is_buffered: notes.is_buffered.get() })
+        Ok(Self { value, ignored: notes.ignored.get(), is_buffered: notes.may_hide_fields.get() })
     }
 }
 
@@ -66,11 +68,13 @@ struct Notes {
     ignored: Cell<usize>,
     ignored_max: usize,
     is_buffered: Cell<bool>,
+    may_hide_fields: Cell<bool>,
 }
 
 impl Notes {
     const fn allowing(ignored_max: usize) -> Self {
-        Self { ignored: Cell::new(0), ignored_max, is_buffered: Cell::new(false) }
+        let (is_buffered, may_hide_fields) = (Cell::new(false), Cell::new(false));
+        Self { ignored: Cell::new(0), ignored_max, is_buffered, may_hide_fields }
     }
 }
 
@@ -120,6 +124,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Watch<'_, D> {
     #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         self.1.is_buffered.set(true);
+        self.1.may_hide_fields.update(|it| it || !reads_digits::<V>());
         self.0.deserialize_any(Watch(visitor, self.1))
     }
 

@@ -88,12 +88,10 @@ impl<K: Data + Ord + Clone, V: Data, I: Indexes<K, V>> IndexedTable<K, V, I> {
     /// Another row has one of its keys in a unique index. Nothing has changed.
     pub fn try_insert(&mut self, key: K, value: V) -> Result<Option<V>, Conflict<K>> {
         // The table keeps its key, which may be equal to this one and yet differ.
-        let (stored_key, old) = self.table.get_key_value(&key).unzip();
-        let stored_key = stored_key.unwrap_or(&key);
-        self.entries.begin(old);
-        self.entries.prepare(stored_key, &value)?;
-        self.entries.apply(stored_key);
-        Ok(self.table.insert(key, value))
+        self.table.insert_checked(key, value, |stored_key, old, value| {
+            self.entries.begin(old);
+            self.entries.prepare(stored_key, value).map(|()| self.entries.apply(stored_key))
+        })
     }
 
     /// Sets a row, and returns its earlier value.

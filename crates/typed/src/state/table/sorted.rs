@@ -41,6 +41,31 @@ impl<K: Data + Ord, V: Data> Table<K, V> {
         Some(self.0.sum.update(Hashes::of_key(key), value, |value| change(key, value)))
     }
 
+    /// Sets a row, unless `check` refuses. That gets the key which the table keeps, and the old and
+    /// the new value.
+    #[inline]
+    pub(in crate::state) fn insert_checked<E>(
+        &mut self,
+        key: K,
+        value: V,
+        check: impl FnOnce(&K, Option<&V>, &V) -> Result<(), E>,
+    ) -> Result<Option<V>, E> {
+        let TableOf { rows, sum, journal } = &mut self.0;
+        let (of_key, row) = (Hashes::of_key(&key), rows.entry(key));
+        let old = if let btree_map::Entry::Occupied(it) = &row { Some(it.get()) } else { None };
+        check(row.key(), old, &value)?;
+        Journal::note(journal, row.key(), old);
+        old.into_iter().for_each(|old| sum.subtract(of_key, old));
+        sum.add(of_key, &value);
+        Ok(match row {
+            btree_map::Entry::Occupied(mut row) => Some(row.insert(value)),
+            btree_map::Entry::Vacant(row) => {
+                row.insert(value);
+                None
+            }
+        })
+    }
+
     /// Removes a row, and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
