@@ -241,6 +241,9 @@ pub enum ServiceInput<'a> {
     Offered { service: ServiceId, payload: &'a [u8] },
     /// Template 30.
     CloseSession { session: ClusterSessionId },
+    /// Template 30 with the complement of the id. Only the leader's service asks for this, so no
+    /// snapshot may show it.
+    DropSession { session: ClusterSessionId },
     /// Template 31. `asked_at` is the log position that the service had reached when it sent the
     /// request. Only Coracle's services include it.
     ScheduleTimer { correlation_id: CorrelationId, deadline: i64, asked_at: Option<Position> },

@@ -308,6 +308,11 @@ impl Consensus {
             ServiceInput::CloseSession { session } => {
                 ctx.state.sessions.close_by_service(session, self.election.leads());
             }
+            ServiceInput::DropSession { session } => {
+                if self.election.leads() {
+                    ctx.state.sessions.close(session, CloseReason::ServiceAction);
+                }
+            }
             ServiceInput::ScheduleTimer { correlation_id, deadline, asked_at } => {
                 ctx.state.timers.schedule(correlation_id, deadline, asked_at);
             }

@@ -15,6 +15,8 @@ use node::{Members, Settings};
 use crate::releases::until;
 
 const BASE_PORT: u16 = 25_440;
+/// No channel carries the answer with this sum.
+const TOO_LONG: i64 = 100;
 
 /// A disconnect changes the sign of the sum.
 #[derive(Default, State)]
@@ -52,6 +54,9 @@ impl PlainCodec for Counter {
 
     fn encode_answer(sum: &i64, _: &[u8], target: &mut Vec<u8>) {
         target.extend(sum.to_le_bytes());
+        if *sum == TOO_LONG {
+            target.resize(17 << 20, 0);
+        }
     }
 
     fn encode_refusal(refusal: Refusal, _: &[u8], target: &mut Vec<u8>) {
@@ -72,7 +77,8 @@ fn a_plain_client_shares_the_state_of_a_typed_one_and_ends_with_its_session() {
     let typed = Client::<Counter>::connect_with("127.0.0.1", options.clone()).unwrap();
     assert_eq!(typed.execute(&2).unwrap(), 2);
 
-    let plain = ClusterConnection::connect_with("127.0.0.1", options.numbered(false)).unwrap();
+    let connect = || ClusterConnection::connect_with("127.0.0.1", options.clone().numbered(false));
+    let plain = connect().unwrap();
     for (message, answer) in
         [(&5_i64.to_le_bytes()[..], &7_i64.to_le_bytes()[..]), (b"5", b"Invalid")]
     {
@@ -82,6 +88,10 @@ fn a_plain_client_shares_the_state_of_a_typed_one_and_ends_with_its_session() {
     }
     drop(plain);
     until(|| typed.query(&()).unwrap() == -7);
-    drop((typed, node));
+
+    let plain = connect().unwrap();
+    plain.send(&(TOO_LONG + 7).to_le_bytes()).unwrap();
+    until(|| typed.query(&()).unwrap() == -TOO_LONG);
+    drop((plain, typed, node));
     std::fs::remove_dir_all(directory).unwrap();
 }

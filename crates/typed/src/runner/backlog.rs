@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cluster_service::library::has_dropped;
+use cluster_service::library::{drop_session, has_dropped};
 use cluster_service::{Cluster, ClusterSessionId, SendError};
 use runtime::{Nanos, Work};
 
@@ -56,7 +56,7 @@ impl Backlog {
         let queue = self.queues.entry(session).or_default();
         if queue.is_closing {
             // The request is lost if the leader has changed meanwhile.
-            return cluster.close_session(session);
+            return drop_session(cluster, session);
         }
         queue.messages.push_back(message.into());
         queue.bytes += OVERHEAD_BYTES + message.len();
@@ -72,7 +72,7 @@ impl Backlog {
     fn close(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
         self.forget(session);
         self.queues.insert(session, Queue { is_closing: true, ..Queue::default() });
-        cluster.close_session(session);
+        drop_session(cluster, session);
     }
 
     pub(super) fn forget(&mut self, session: ClusterSessionId) {
@@ -160,7 +160,11 @@ mod tests {
         };
         let (mut requests, mut gauges) = (Requests::default(), Gauges::default());
         call(&mut Cluster::new(&event, &mut requests, clients, &mut gauges, &mut None));
-        !requests.is_empty()
+        requests.drain(|request, _| {
+            let id = i64::from_le_bytes(*request.last_chunk().unwrap());
+            assert!(id < 0, "the other members would not know of the request");
+            true
+        }) > 0
     }
 
     #[test]

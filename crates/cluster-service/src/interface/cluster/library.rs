@@ -43,6 +43,12 @@ pub fn has_dropped(cluster: &Cluster<'_>, session: ClusterSessionId) -> bool {
     cluster.egress.has_dropped(session)
 }
 
+/// Like [`Cluster::close_session`], for a cause that only the leader knows. The snapshots of the
+/// members stay equal, and a change of the leader may lose the request.
+pub fn drop_session(cluster: &mut Cluster<'_>, session: ClusterSessionId) {
+    cluster.close_session(ClusterSessionId(!session.0));
+}
+
 /// Asks for an entry of the log. All members ask, and the leader appends it.
 pub fn propose(cluster: &mut Cluster<'_>, signal: Signal) {
     cluster.schedule_timer(TimerId(signal.id()), 0);

@@ -53,6 +53,9 @@ pub(crate) fn decode(
                 payload: SessionMessageHeader::payload(message),
             }
         }
+        ToModule::CloseSession(m) if m.cluster_session_id < 0 => {
+            ServiceInput::DropSession { session: ClusterSessionId(!m.cluster_session_id) }
+        }
         ToModule::CloseSession(m) => {
             ServiceInput::CloseSession { session: ClusterSessionId(m.cluster_session_id) }
         }
@@ -221,6 +224,8 @@ mod tests {
         let session = ClusterSessionId(3);
         let close = decoded(&CloseSession { cluster_session_id: 3 });
         assert_eq!(close, input(ServiceInput::CloseSession { session }));
+        let drop = decoded(&CloseSession { cluster_session_id: !3 });
+        assert_eq!(drop, input(ServiceInput::DropSession { session }));
         let correlation_id = CorrelationId(4);
         let schedule = decoded(&ScheduleTimer { correlation_id: 4, deadline: 99 });
         let (deadline, asked_at) = (99, Some(Position(128)));
