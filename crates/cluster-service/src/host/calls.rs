@@ -65,16 +65,10 @@ impl Host {
         method: &str,
         call: impl FnOnce(&mut dyn ClusteredService, &mut Cluster<'_>),
     ) {
-        // Requests of earlier events may still wait to be sent. They are put aside during the call,
-        // so that afterwards `self.requests` has only those of this call.
-        let longest = self.requests.longest_message();
-        let earlier_requests = std::mem::take(&mut self.requests);
-        self.requests.set_longest_message(longest);
-        let newest = self.tail.newest();
+        let (mark, newest) = (self.requests.mark(), self.tail.newest());
         self.call(method, call);
         self.refuse_events_after(newest, method);
-        let new_requests = std::mem::replace(&mut self.requests, earlier_requests);
-        if !new_requests.is_empty() && self.failure.is_none() {
+        if self.requests.refuse_common_since(mark) && self.failure.is_none() {
             self.failure =
                 Some(format!("{method} must not change timers, close sessions or offer messages"));
         }

@@ -12,6 +12,13 @@ const PATIENCE: Nanos = Nanos::from_secs(1);
 /// A message, with its header.
 pub(super) type Message = (ClusterSessionId, Vec<u8>);
 
+/// What has become of a released message.
+pub(super) enum Delivery {
+    Sent,
+    Blocked,
+    Lost,
+}
+
 /// Messages in the order in which the service has sent them. They are copied and allocated, but
 /// only while the members run different builds, and after a handler has failed.
 #[derive(Default)]
@@ -69,21 +76,28 @@ impl Held {
         if self.is_holding { self.released } else { self.messages.len() }
     }
 
-    /// Passes the released messages to `send`, which returns false if the client has no room. Its
-    /// messages then stay in their order, and delay no other client.
-    pub(super) fn send_released(&mut self, mut send: impl FnMut(&Message) -> bool) {
+    /// Passes the released messages to `send`. If a client has no room, its messages stay in their
+    /// order, and delay no other client. With a lost message go all that follow it to its client.
+    pub(super) fn send_released(&mut self, mut send: impl FnMut(&Message) -> Delivery) {
         let (count, marked) = (self.releasable(), self.marked);
-        let (mut index, mut blocked) = (0, Vec::new());
+        let (mut index, mut blocked, mut lost) = (0, Vec::new(), Vec::new());
         self.released = count;
         self.messages.retain(|message| {
             index += 1;
-            if index > count || blocked.contains(&message.0) {
-                return true;
-            } else if !send(message) {
-                blocked.push(message.0);
-                return true;
+            if !lost.contains(&message.0) {
+                if index > count || blocked.contains(&message.0) {
+                    return true;
+                }
+                match send(message) {
+                    Delivery::Sent => {}
+                    Delivery::Lost => lost.push(message.0),
+                    Delivery::Blocked => {
+                        blocked.push(message.0);
+                        return true;
+                    }
+                }
             }
-            self.released -= 1;
+            self.released -= usize::from(index <= count);
             self.marked -= usize::from(index <= marked);
             false
         });
@@ -97,7 +111,7 @@ impl Held {
         if self.releasable() > 0 && now - *self.blocked_since.get_or_insert(now) >= PATIENCE {
             self.send_released(|(session, _)| {
                 on_dropped(*session);
-                true
+                Delivery::Lost
             });
         }
     }
@@ -115,7 +129,7 @@ mod tests {
         let mut sent = Vec::new();
         held.send_released(|(session, bytes)| {
             sent.extend(bytes.iter().filter(|_| session.0 != slow_session));
-            session.0 != slow_session
+            if session.0 == slow_session { Delivery::Blocked } else { Delivery::Sent }
         });
         sent
     }
@@ -134,6 +148,19 @@ mod tests {
         assert_eq!(sent(&mut held, 0), []);
         held.release_all();
         assert_eq!((sent(&mut held, 0), held.takes()), (vec![2], false));
+    }
+
+    #[test]
+    fn no_message_follows_a_lost_one_even_if_it_is_released_later() {
+        let mut held = Held::default();
+        [(1, 1), (2, 2), (1, 3)].into_iter().for_each(|(session, it)| add(&mut held, session, it));
+        held.hold();
+        [(1, 4), (2, 5)].into_iter().for_each(|(session, it)| add(&mut held, session, it));
+        held.on_marker();
+        held.send_released(|it| if it.1 == [1] { Delivery::Lost } else { Delivery::Sent });
+        assert_eq!(sent(&mut held, 0), []);
+        held.release_marked();
+        assert_eq!(sent(&mut held, 0), [5]);
     }
 
     #[test]

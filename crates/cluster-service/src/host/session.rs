@@ -11,7 +11,7 @@ use wire::position::StreamId;
 use wire::uri::ChannelUri;
 
 use super::answers::Answers;
-use super::held::Held;
+use super::held::{Delivery, Held};
 use crate::interface::cluster::{Egress, SendError};
 use crate::interface::message_claim::MessageClaim;
 use crate::interface::service::ClusterSessionId;
@@ -42,7 +42,7 @@ pub(crate) struct Sessions {
     /// Whether a publication may be pending. While this is false, `poll` skips its search.
     has_pending: bool,
     pub(crate) held: Held,
-    /// See [`Egress::has_dropped`].
+    /// See [`Egress::take_dropped`].
     dropped: BTreeSet<ClusterSessionId>,
     answers: Answers,
     /// The handlers that have failed in the present call of the service.
@@ -206,8 +206,14 @@ impl Sessions {
                 Ok(_) => Err(OfferError::NotConnected),
                 Err(_) => Ok(()),
             };
-            dropped.extend(result.is_err_and(|it| it != OfferError::BackPressured).then_some(*id));
-            result != Err(OfferError::BackPressured)
+            match result {
+                Ok(()) => Delivery::Sent,
+                Err(OfferError::BackPressured) => Delivery::Blocked,
+                Err(_) => {
+                    dropped.insert(*id);
+                    Delivery::Lost
+                }
+            }
         });
     }
 
@@ -357,8 +363,8 @@ impl Egress for Sessions {
         Ok(MessageClaim::in_stream(claim, &header))
     }
 
-    fn has_dropped(&self, session: ClusterSessionId) -> bool {
-        self.dropped.contains(&session)
+    fn take_dropped(&mut self) -> Option<ClusterSessionId> {
+        self.dropped.pop_first()
     }
 
     fn on_failed_handler(&mut self, position: i64, cause: Option<String>) {

@@ -103,10 +103,9 @@ pub trait Egress {
         None
     }
 
-    /// Whether this leader has accepted a message to the session, and has given up sending it.
-    fn has_dropped(&self, session: ClusterSessionId) -> bool {
-        let _ = session;
-        false
+    /// A session to which this leader has accepted a message, and has given up sending it.
+    fn take_dropped(&mut self) -> Option<ClusterSessionId> {
+        None
     }
 
     /// See [`library::on_failed_handler`].

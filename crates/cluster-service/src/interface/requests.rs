@@ -36,12 +36,29 @@ pub struct Requests {
     ends: Vec<(usize, Position)>,
     /// How many requests of `ends` were sent.
     sent: usize,
+    /// How many were ever made in which the members have to agree.
+    common_count: u64,
+}
+
+/// The end of the requests at some time.
+#[derive(Clone, Copy)]
+pub(crate) struct Mark {
+    count: usize,
+    bytes: usize,
+    common_count: u64,
 }
 
 impl Default for Requests {
     fn default() -> Self {
         let longest = PAYLOAD_LENGTH_MAX;
-        Self { longest, refused: None, bytes: Vec::new(), ends: Vec::new(), sent: 0 }
+        Self {
+            longest,
+            refused: None,
+            bytes: Vec::new(),
+            ends: Vec::new(),
+            sent: 0,
+            common_count: 0,
+        }
     }
 }
 
@@ -106,6 +123,25 @@ impl Requests {
         self.push(&CloseSession { cluster_session_id }, at);
     }
 
+    pub(crate) fn drop_session(&mut self, cluster_session_id: i64, at: Position) {
+        self.close_session(!cluster_session_id, at);
+        self.common_count -= 1;
+    }
+
+    pub(crate) const fn mark(&self) -> Mark {
+        Mark { count: self.ends.len(), bytes: self.bytes.len(), common_count: self.common_count }
+    }
+
+    /// Takes back the requests since `mark`, if the members have to agree in one of them.
+    pub(crate) fn refuse_common_since(&mut self, mark: Mark) -> bool {
+        let has_common = self.common_count != mark.common_count;
+        if has_common {
+            self.ends.truncate(mark.count);
+            self.bytes.truncate(mark.bytes);
+        }
+        has_common
+    }
+
     pub(crate) fn report_state_hash(&mut self, hash: &StateHash) {
         self.push(hash, Position(hash.log_position));
     }
@@ -139,6 +175,7 @@ impl Requests {
 
     fn encode<'m>(&mut self, message: &impl Message<'m>) {
         let begin = self.bytes.len();
+        self.common_count += 1;
         self.bytes.resize(begin + message.encoded_length(), 0);
         let result = message.encode(&mut self.bytes[begin..]);
         assert!(result.is_ok(), "cannot encode a message of known length: {result:?}");

@@ -78,7 +78,7 @@ impl ReplicatedState {
             });
         }
         for (correlation_id, deadline) in self.timers.iter() {
-            // Only the leader has this timer. After a restore it would fire without a check.
+            // Not all members have this timer. After a restore it would fire without a check.
             if deadline == 0 && Signal::of(correlation_id.0).is_some_and(Signal::is_proposal) {
                 continue;
             }
@@ -181,11 +181,11 @@ mod tests {
     use crate::state::session::Sessions;
 
     #[test]
-    fn a_snapshot_has_no_proposal_of_the_leader() {
+    fn a_snapshot_has_no_proposal_that_other_members_may_lack() {
         let (sessions, services) = (Sessions::new(1, Nanos(1)), Services::new(1, 1));
         let mut state = ReplicatedState { sessions, services, timers: Default::default() };
         let limits = [Signal::Constant(Limit::KeyTime, 1), Signal::SetLimit(Limit::KeyBytes, 1)];
-        let others = [Signal::Switch(2), Signal::Rehearse(2), Signal::Skipped(7)];
+        let others = [Signal::Begin(2), Signal::Switch(2), Signal::Rehearse(2), Signal::Skipped(7)];
         for signal in limits.into_iter().chain(others) {
             state.timers.schedule(CorrelationId(signal.id()), 0, None);
         }

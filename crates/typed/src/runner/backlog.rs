@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cluster_service::library::{drop_session, has_dropped};
+use cluster_service::library::{add_to_counter, drop_session, take_dropped};
 use cluster_service::{Cluster, ClusterSessionId, SendError};
 use runtime::{Nanos, Work};
+use wire::counters::table::service::CLOSED_SESSIONS;
 
 /// Beyond this, the session with the most waiting bytes is closed.
 const BYTES_MAX: usize = 64 << 20;
@@ -16,6 +17,7 @@ const RETRY_INTERVAL: Nanos = Nanos::from_millis(1);
 /// Only the leader has a backlog, which is no part of the state.
 #[derive(Default)]
 pub(super) struct Backlog {
+    /// One for each session that was sent a message.
     queues: BTreeMap<ClusterSessionId, Queue>,
     bytes: usize,
 }
@@ -39,15 +41,25 @@ impl Backlog {
     ) {
         if message.is_empty() {
             return;
-        } else if has_dropped(cluster, session) {
-            return self.close(cluster, session);
         }
-        let result = match self.queues.get(&session) {
-            Some(queue) if queue.is_closing || queue.bytes > 0 => Err(SendError::BackPressured),
+        self.close_dropped(cluster);
+        let result = match self.queues.entry(session).or_default() {
+            queue if queue.is_closing || queue.bytes > 0 => Err(SendError::BackPressured),
             _ => cluster.send(session, message),
         };
-        if !matches!(result, Ok(()) | Err(SendError::UnknownSession(_))) {
-            self.keep(cluster, session, message);
+        match result {
+            Ok(()) => {}
+            Err(SendError::UnknownSession(_)) => self.forget(session),
+            Err(_) => self.keep(cluster, session, message),
+        }
+    }
+
+    #[inline]
+    fn close_dropped(&mut self, cluster: &mut Cluster<'_>) {
+        while let Some(session) = take_dropped(cluster) {
+            if self.queues.contains_key(&session) {
+                self.close(cluster, session);
+            }
         }
     }
 
@@ -72,6 +84,7 @@ impl Backlog {
     fn close(&mut self, cluster: &mut Cluster<'_>, session: ClusterSessionId) {
         self.forget(session);
         self.queues.insert(session, Queue { is_closing: true, ..Queue::default() });
+        add_to_counter(cluster, CLOSED_SESSIONS, 1);
         drop_session(cluster, session);
     }
 
@@ -79,17 +92,20 @@ impl Backlog {
         self.bytes -= self.queues.remove(&session).map_or(0, |it| it.bytes);
     }
 
-    /// Sends what the clients can take now. This is background work, which may close no session.
+    /// Sends what the clients can take now.
     pub(super) fn flush(&mut self, cluster: &mut Cluster<'_>, now: Nanos) -> Work {
+        self.close_dropped(cluster);
         if self.bytes == 0 {
             return Work::NONE;
         }
-        let before = self.bytes;
-        self.queues.retain(|session, queue| {
-            has_dropped(cluster, *session)
-                || queue.flush(cluster, *session, &mut self.bytes).is_err()
-                || queue.is_closing
-        });
+        let (before, mut undeliverable) = (self.bytes, Vec::new());
+        for (session, queue) in &mut self.queues {
+            if let Err(SendError::TooLong { .. }) = queue.flush(cluster, *session, &mut self.bytes)
+            {
+                undeliverable.push(*session);
+            }
+        }
+        undeliverable.into_iter().for_each(|it| self.close(cluster, it));
         Work::done(usize::from(self.bytes < before)).due(now + RETRY_INTERVAL)
     }
 }
@@ -184,6 +200,15 @@ mod tests {
     #[test]
     fn a_message_that_is_too_long_closes_its_session() {
         let (mut backlog, long) = (Backlog::default(), vec![0; 2 << 20]);
-        assert!(on_leader(&mut Clients::default(), |it| backlog.send(it, SESSIONS[0], &long)));
+        let mut clients = Clients::default();
+        assert!(on_leader(&mut clients, |it| backlog.send(it, SESSIONS[0], &long)));
+
+        // Also behind another one, and although no further event comes.
+        for message in [&[1][..], &long] {
+            assert!(!on_leader(&mut clients, |it| backlog.send(it, SESSIONS[1], message)));
+        }
+        clients.0[1].0 = 1;
+        assert!(on_leader(&mut clients, |it| _ = backlog.flush(it, Nanos(0))));
+        assert_eq!(clients.0[1].1, [1]);
     }
 }

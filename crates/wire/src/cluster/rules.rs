@@ -416,13 +416,15 @@ impl Signal {
         all.into_iter().chain(later).chain(chosen).chain(of_limits).find(|it| it.id() == id)
     }
 
-    /// Whether only the consensus module of the leader proposes this, after checks that hold only
-    /// for its term.
+    /// Whether the members may differ in this request, which holds only for one term. Each program
+    /// asks for its own first rules, and only the leader's consensus module for the others.
     #[must_use]
     pub const fn is_proposal(self) -> bool {
         matches!(
             self,
-            Self::Switch(_)
+            Self::Begin(_)
+                | Self::BeginWith(..)
+                | Self::Switch(_)
                 | Self::SwitchWith(..)
                 | Self::Rehearse(_)
                 | Self::Constant(..)

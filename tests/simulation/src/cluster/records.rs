@@ -11,10 +11,7 @@ use wire::archive::catalog::{self, CatalogHeader, Frame, RecordingState};
 use wire::bytes::Reader;
 use wire::cluster::node_state;
 use wire::cluster::recording_log::{Entry, EntryKind};
-use wire::cluster::rules::Signal;
-use wire::cluster::snapshot::Timer;
 use wire::frame::{DATA_HEADER_LENGTH, TERM_ID_OFFSET};
-use wire::message::Message as _;
 use wire::position::is_term_length;
 
 use super::frames::{ALIGNMENT, normalise};
@@ -232,15 +229,6 @@ fn make_comparable(mut bytes: Vec<u8>) -> Vec<u8> {
             break;
         }
         bytes[end + TERM_ID_OFFSET..end + TERM_ID_OFFSET + 4].fill(0);
-        // Each build proposes its own first rules, until the log has the proposal of a leader.
-        let is_proposal = |it: Timer| {
-            matches!(Signal::of(it.correlation_id), Some(Signal::Begin(_) | Signal::BeginWith(..)))
-        };
-        if let Some(payload) = bytes.get_mut(end + DATA_HEADER_LENGTH..end + length)
-            && Timer::decode(payload).is_ok_and(is_proposal)
-        {
-            payload.fill(0);
-        }
         end += length.next_multiple_of(ALIGNMENT);
     }
     bytes.truncate(end);

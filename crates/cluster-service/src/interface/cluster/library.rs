@@ -37,16 +37,15 @@ pub fn reborrow<'a>(cluster: &'a mut Cluster<'_>) -> Cluster<'a> {
     Cluster { event, requests, egress: *egress, gauges, failure, aeron, tail, timeline, format }
 }
 
-/// See [`Egress::has_dropped`](super::Egress::has_dropped).
-#[must_use]
-pub fn has_dropped(cluster: &Cluster<'_>, session: ClusterSessionId) -> bool {
-    cluster.egress.has_dropped(session)
+/// See [`Egress::take_dropped`](super::Egress::take_dropped).
+pub fn take_dropped(cluster: &mut Cluster<'_>) -> Option<ClusterSessionId> {
+    cluster.egress.take_dropped()
 }
 
 /// Like [`Cluster::close_session`], for a cause that only the leader knows. The snapshots of the
-/// members stay equal, and a change of the leader may lose the request.
+/// members stay equal, and a change of the leader may lose the request. Background work may ask.
 pub fn drop_session(cluster: &mut Cluster<'_>, session: ClusterSessionId) {
-    cluster.close_session(ClusterSessionId(!session.0));
+    cluster.requests.drop_session(session.0, cluster.event.position);
 }
 
 /// Asks for an entry of the log. All members ask, and the leader appends it.
