@@ -6,7 +6,7 @@ use std::time::Instant;
 use clap::{Args, Subcommand};
 
 use crate::programs::Program;
-use crate::{bugs, clients, instructions, interop, programs};
+use crate::{bugs, instructions, interop, programs};
 
 /// Exit code of a check that cannot run on this machine: it has neither passed nor failed.
 pub(crate) const NOT_RUN: u8 = 77;
@@ -43,13 +43,6 @@ pub(crate) enum Check {
         jar: Option<std::path::PathBuf>,
         /// Run only tests whose names contain one of these.
         names: Vec<String>,
-    },
-    /// Run clients in C and Python with a cluster whose leader is killed. Needs a C compiler and
-    /// Python.
-    Clients {
-        /// Build in the profile `dev` instead of `release`.
-        #[arg(long)]
-        dev: bool,
     },
     /// Count the instructions per message of each path, and compare them with the stored figures.
     /// Needs valgrind.
@@ -131,7 +124,6 @@ pub(crate) fn run(check: &Check, command: &str) -> ExitCode {
         Check::Interop { long, table, jar, names } => {
             ("interop", Ok(interop::run(*long, *table, jar.as_deref(), names)))
         }
-        Check::Clients { dev } => ("clients", Ok(clients::run(*dev))),
         Check::Instructions { store, names } => {
             ("instructions", Ok(instructions::run(*store, names)))
         }

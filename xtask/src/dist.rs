@@ -1,14 +1,12 @@
-//! `dist`: builds the program `coracle` as a static binary, a Debian package with it, the library
-//! for C, and the packages of the public crates.
+//! `dist`: builds the program `coracle` as a static binary, a Debian package with it, the libraries
+//! for C and Java, and the packages of the public crates.
 
 mod c_library;
 mod debian;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use crate::clients::output_of;
+use std::process::{Command, Stdio};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -31,7 +29,17 @@ pub(crate) fn run(root: &Path, maintainer: &str) -> Result<Vec<PathBuf>, String>
     install(&program, &binary, "755")?;
     let files =
         vec![binary, package.build(root, &program, &output)?, c_library::build(root, &output)?];
-    Ok([files, package_crates(root, &output)?].concat())
+    Ok([files, vec![build_jar(root, &output)?], package_crates(root, &output)?].concat())
+}
+
+/// Maven builds the native library too.
+fn build_jar(root: &Path, output: &Path) -> Result<PathBuf, String> {
+    install_licences(root, &root.join("target/java-client/classes/META-INF"))?;
+    let mut maven = Command::new("mvn");
+    execute(maven.args(["--quiet", "--file", "crates/java", "package"]).current_dir(root))?;
+    let name = format!("coracle-client-{VERSION}.jar");
+    let jar = output.join(&name);
+    install(&root.join("target/java-client").join(name), &jar, "644").map(|()| jar)
 }
 
 /// Writes the .crate file of each public crate into `output`. `.ci/slow` compiles them.
@@ -87,6 +95,15 @@ fn install_licences(root: &Path, documents: &Path) -> Result<(), String> {
     install_text(&list, &documents.join("licences.md"))
 }
 
+/// Like [`execute`], but returns the standard output.
+fn output_of(command: &mut Command) -> Result<String, String> {
+    match command.stderr(Stdio::inherit()).output() {
+        Ok(it) if it.status.success() => Ok(String::from_utf8_lossy(&it.stdout).into_owned()),
+        Ok(it) => Err(format!("{command:?}: {}", it.status)),
+        Err(error) => Err(format!("{command:?}: {error}")),
+    }
+}
+
 fn execute(command: &mut Command) -> Result<(), String> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
@@ -98,6 +115,12 @@ fn execute(command: &mut Command) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_jar_has_the_version_of_the_package() {
+        let project = fs::read_to_string(crate::tidy::root().join("crates/java/pom.xml")).unwrap();
+        assert!(project.contains(&format!("\n  <version>{VERSION}</version>")));
+    }
 
     #[test]
     fn only_public_crates_are_packaged() {

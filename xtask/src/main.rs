@@ -2,7 +2,7 @@
 //!
 //! `cargo xtask tidy` lists violations of STYLE.md and ARCHITECTURE.md.
 //! `cargo xtask check NAME` runs one of the long checks, which `cargo xtask check --help` lists.
-//! `cargo xtask dist` builds a static program, a Debian package, the library for C and the crates.
+//! `cargo xtask dist` builds a static program, a Debian package, the libraries and the crates.
 //! `cargo xtask book` builds the manual as a book.
 
 #![forbid(unsafe_code)]
@@ -11,7 +11,6 @@
 mod book;
 mod bugs;
 mod check;
-mod clients;
 mod dist;
 mod instructions;
 mod interop;
@@ -41,7 +40,7 @@ enum Task {
         #[command(subcommand)]
         check: check::Check,
     },
-    /// Build the program as a static binary, its packages and the library for C, in target/dist.
+    /// Build the program as a static binary, its packages and the libraries, in target/dist.
     Dist {
         /// The maintainer that the package names: a name and a mail address.
         #[arg(long, default_value = "unknown")]

@@ -24,7 +24,7 @@ extern "C" {
  * errors. */
 enum {
     CORACLE_OK = 0,
-    /* coracle_receive, coracle_read_feed: nothing arrived in time. */
+    /* Nothing arrived in time, or a callback has ended coracle_read_copy. */
     CORACLE_NOTHING = 1,
     /* The connection cannot continue, or the library has a bug. */
     CORACLE_FAILED = -1,
@@ -58,7 +58,9 @@ enum {
      * was restored, or is another one. */
     CORACLE_OTHER_HISTORY = -15,
     /* The service has ended this connection, because the client was silent. Connect again. */
-    CORACLE_DISCONNECTED = -16
+    CORACLE_DISCONNECTED = -16,
+    /* No member has this copy of tables any more. Discard its rows, and begin a new one. */
+    CORACLE_COPY_LOST = -17
 };
 
 /* Values of coracle_received.kind, each with the fields that it sets. Skip unknown kinds. */
@@ -86,6 +88,7 @@ enum {
 
 typedef struct coracle_connection coracle_connection;
 typedef struct coracle_pending coracle_pending;
+typedef struct coracle_subscription coracle_subscription;
 
 /* Fields that the kind does not set are zero. Pass it to coracle_received_free after use. */
 typedef struct coracle_received {
@@ -117,6 +120,16 @@ int coracle_request(coracle_connection *connection, const void *message, size_t 
                     coracle_received *answer);
 
 /*
+ * The same with an idempotency key of 1 to 255 bytes: if any client with this principal has sent
+ * the key before, the answer is the earlier one. So it is safe to repeat after any error.
+ */
+int coracle_request_once(coracle_connection *connection, const void *key, size_t key_length,
+                         const void *message, size_t length, coracle_received *answer);
+
+/* After the answer "error: keys full": how long it takes until there is room for a new key. */
+int coracle_key_wait(coracle_connection *connection, uint64_t *wait_ms);
+
+/*
  * After coracle_request has returned CORACLE_ANSWER_TIMEOUT, and until the next error of this
  * thread: takes that request, for coracle_wait and then coracle_pending_free. Otherwise NULL.
  */
@@ -141,26 +154,62 @@ typedef struct coracle_place {
     char text[32];
 } coracle_place;
 
-/* An event of the service. It is valid during the callback, and no zero byte ends the payload. */
+/* An event of the service. No zero byte ends its payload or its topic. */
 typedef struct coracle_event {
     uint64_t number;
     int64_t time;
     const void *payload;
     size_t length;
     coracle_place place;
+    /* Only a subscription shows the topic. The events of a public one count from 1. */
+    const char *topic;
+    size_t topic_length;
+    uint64_t topic_number;
 } coracle_event;
 
 /*
  * Passes the next events after *place to `on_event`, and moves *place past each for which it
- * returns 0. Any other value ends the call. The callback must not use *place. If there is no event
- * within 150 ms, returns CORACLE_NOTHING.
+ * returns 0. Any other value ends the call. The callback must not use *place, nor keep the event.
+ * If there is no event within 150 ms, returns CORACLE_NOTHING.
  */
 int coracle_read_feed(coracle_connection *connection, coracle_place *place,
                       int (*on_event)(void *context, const coracle_event *event), void *context);
 
+/*
+ * Passes all rows of some tables to `on_row`, each as a JSON object with "table", "key" and
+ * "value", and no zero byte. Then sets *place, from where to follow the feed. `tables` ends with
+ * NULL, and "topic:NAME" stands for the rows of a topic. Unless `on_row` returns 0, the call ends.
+ */
+int coracle_read_copy(coracle_connection *connection, const char *const *tables,
+                      int (*on_row)(void *context, const char *row, size_t length), void *context,
+                      coracle_place *place);
+
+/*
+ * Has the events of some topics pushed, each once and in order. `topics` ends with NULL, or is NULL
+ * for all events. Without `after`, they begin with the next one. `multicast` is NULL, or a group
+ * such as "239.1.1.1:40456". One thread at a time may use the subscription.
+ */
+int coracle_subscribe(coracle_connection *connection, const char *const *topics,
+                      const coracle_place *after, const char *multicast,
+                      coracle_subscription **subscription);
+
+/* Waits for an event, with a negative timeout without a limit. It is valid until the next one. */
+int coracle_next_event(coracle_subscription *subscription, int64_t timeout_ms,
+                       const coracle_event **event);
+
+/* Writes the place after all returned events. It also moves past those of other topics. */
+int coracle_subscription_place(coracle_subscription *subscription, coracle_place *place);
+
+/* Ends a subscription, before or after its connection. */
+void coracle_subscription_free(coracle_subscription *subscription);
+
 /* Sends a message, whose answer arrives through coracle_receive. `number` may be NULL. */
 int coracle_send(coracle_connection *connection, const void *message, size_t length,
                  uint64_t *number);
+
+/* The same with a key, as in coracle_request_once. */
+int coracle_send_once(coracle_connection *connection, const void *key, size_t key_length,
+                      const void *message, size_t length, uint64_t *number);
 
 /*
  * Waits for the next answer to coracle_send, other message or event. With a negative timeout it
@@ -191,6 +240,9 @@ uint64_t coracle_log_id(coracle_connection *connection);
  * other threads then return CORACLE_CLOSED. The caller must still call coracle_free.
  */
 int coracle_close(coracle_connection *connection);
+
+/* The same, but neither waits for answers nor acknowledges a report. */
+int coracle_abort(coracle_connection *connection);
 
 /* Closes the connection without waiting for answers, and frees it. No other thread may use it. */
 void coracle_free(coracle_connection *connection);

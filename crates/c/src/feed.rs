@@ -1,11 +1,13 @@
-//! Reads the events that a service emits.
+//! Reads the events that a service emits, and copies of its tables.
 
-use std::ffi::{CStr, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::fmt::Display;
+use std::io::Write as _;
 
-use connection::{ClusterConnection, FeedError, FeedPlace};
+use connection::{ClusterConnection, FeedError, FeedEvent, FeedPlace, TableCopy};
 
 use crate::result::{NOTHING, OK, catch_errors};
-use crate::{required, usable};
+use crate::{Out, read_texts, required, usable};
 
 /// A C string. The longest place has 28 characters.
 pub(crate) type Place = [u8; 32];
@@ -18,6 +20,24 @@ pub struct CEvent {
     payload: *const u8,
     length: usize,
     place: Place,
+    topic: *const u8,
+    topic_length: usize,
+    topic_number: u64,
+}
+
+impl From<&FeedEvent> for CEvent {
+    fn from(event: &FeedEvent) -> Self {
+        Self {
+            number: event.number,
+            time: event.time,
+            payload: event.payload.as_ptr(),
+            length: event.payload.len(),
+            place: text_of(event.place),
+            topic: event.topic.as_ptr(),
+            topic_length: event.topic.len(),
+            topic_number: event.topic_number,
+        }
+    }
 }
 
 /// Passes the next events to `on_event`, and moves `place` past those for which it returns 0.
@@ -30,29 +50,53 @@ pub extern "C" fn coracle_read_feed(
 ) -> c_int {
     catch_errors(|| {
         let (text, on_event) = (required(place, "place")?, required(on_event, "on_event")?);
-        let given =
-            CStr::from_bytes_until_nul(text).map_err(|_| FeedError::InvalidPlace("...".into()))?;
-        let mut end: FeedPlace = given.to_string_lossy().parse()?;
+        let mut end: FeedPlace = read_place(text)?.parse()?;
         let events = usable(connection)?.read_feed(&mut end)?;
-        for it in &events {
-            let (payload, length, place) =
-                (it.payload.as_ptr(), it.payload.len(), text_of(it.place));
-            if on_event(
-                context,
-                &CEvent { number: it.number, time: it.time, payload, length, place },
-            ) != 0
-            {
+        for event in events.iter().map(CEvent::from) {
+            if on_event(context, &event) != 0 {
                 return Ok(OK);
             }
-            *text = place;
+            *text = event.place;
         }
         *text = text_of(end);
         Ok(if events.is_empty() { NOTHING } else { OK })
     })
 }
 
-pub(crate) fn text_of(place: impl ToString) -> Place {
-    let (mut bytes, text) = (Place::default(), place.to_string());
-    bytes[..text.len()].copy_from_slice(text.as_bytes());
+/// Passes all rows of a copy to `on_row`, and writes the place of the copy.
+///
+/// # Safety
+/// `tables` is null or an array of C strings that ends with null.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_read_copy(
+    connection: Option<&ClusterConnection>,
+    tables: *const *const c_char,
+    on_row: Option<extern "C" fn(*mut c_void, *const u8, usize) -> c_int>,
+    context: *mut c_void,
+    place: Out<'_, Place>,
+) -> c_int {
+    catch_errors(|| {
+        let place = required(place, "place")?.write(Place::default());
+        let on_row = required(on_row, "on_row")?;
+        // SAFETY: the caller passes null or such an array.
+        let mut copy = TableCopy::new(unsafe { read_texts(tables, "a table") }?);
+        while let Some(rows) = usable(connection)?.read_copy(&mut copy)? {
+            if rows.iter().any(|row| on_row(context, row.as_ptr(), row.len()) != 0) {
+                return Ok(NOTHING);
+            }
+        }
+        *place = text_of(copy.place().ok_or(FeedError::CopyLost)?);
+        Ok(OK)
+    })
+}
+
+pub(crate) fn read_place(place: &Place) -> Result<&str, FeedError> {
+    let text = CStr::from_bytes_until_nul(place).ok().and_then(|it| it.to_str().ok());
+    text.ok_or_else(|| FeedError::InvalidPlace("...".into()))
+}
+
+pub(crate) fn text_of(place: impl Display) -> Place {
+    let mut bytes = Place::default();
+    write!(&mut bytes[..31], "{place}").expect("the longest place has 28 characters");
     bytes
 }

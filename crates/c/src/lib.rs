@@ -8,21 +8,28 @@
 #![allow(unsafe_code)]
 
 mod feed;
+mod keys;
 mod pending;
 mod received;
 mod result;
+mod subscription;
 
 use std::ffi::{CStr, c_char, c_int};
 use std::mem::MaybeUninit;
 use std::time::Duration;
 
-use connection::Received;
-use connection::{ClusterConnection, ConnectOptions, ConnectionError};
+use connection::foreign::{check_process, connect_options};
+use connection::{ClusterConnection, ConnectionError};
 
-pub use feed::{CEvent, coracle_read_feed};
+pub use feed::{CEvent, coracle_read_copy, coracle_read_feed};
+pub use keys::{coracle_key_wait, coracle_request_once, coracle_send_once};
 pub use pending::{CPending, coracle_pending_free, coracle_take_pending, coracle_wait};
 pub use received::CReceived;
 use result::{NOTHING, OK, catch_errors};
+pub use subscription::{
+    CSubscription, coracle_next_event, coracle_subscribe, coracle_subscription_free,
+    coracle_subscription_place,
+};
 
 /// A pointer through which a function returns a value. The memory need not be initialised.
 type Out<'a, T> = Option<&'a mut MaybeUninit<T>>;
@@ -42,7 +49,7 @@ pub unsafe extern "C" fn coracle_connect(
         // SAFETY: the caller passes null or a C string.
         let members = unsafe { read_text(members, "members") }?;
         // SAFETY: the caller passes null or an array of C strings that ends with null.
-        let options = unsafe { read_options(options) }?;
+        let options = connect_options(&unsafe { read_texts(options, "an option") }?)?;
         *connection = Some(Box::new(ClusterConnection::connect_with(members, options)?));
         Ok(OK)
     })
@@ -64,7 +71,7 @@ pub unsafe extern "C" fn coracle_request(
         let connection = usable(connection)?;
         // SAFETY: the caller passes null or `length` bytes.
         let payload = connection.request(unsafe { read_message(message, length) }?)?;
-        *answer = Received::Answer { number: 0, payload }.into();
+        *answer = CReceived::answer(&payload);
         Ok(OK)
     })
 }
@@ -86,7 +93,7 @@ pub unsafe extern "C" fn coracle_query(
         let connection = usable(connection)?;
         // SAFETY: the caller passes null or `length` bytes.
         let payload = connection.query(unsafe { read_message(query, length) }?)?;
-        *answer = Received::Answer { number: 0, payload }.into();
+        *answer = CReceived::answer(&payload);
         Ok(OK)
     })
 }
@@ -122,11 +129,9 @@ pub extern "C" fn coracle_receive(
 ) -> c_int {
     catch_errors(|| {
         let received = required(received, "received")?.write(CReceived::EMPTY);
-        let Some(next) = usable(connection)?.receive(to_timeout(timeout_ms))? else {
-            return Ok(NOTHING);
-        };
-        *received = next.into();
-        Ok(OK)
+        let keep = |it: connection::Received<&[u8]>| *received = it.into();
+        let kept = usable(connection)?.receive_with(to_timeout(timeout_ms), keep)?;
+        Ok(kept.map_or(NOTHING, |()| OK))
     })
 }
 
@@ -191,11 +196,21 @@ pub extern "C" fn coracle_close(connection: Option<&ClusterConnection>) -> c_int
     catch_errors(|| usable(connection)?.close().map(|()| OK))
 }
 
+/// Closes the connection without waiting for answers.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_abort(connection: Option<&ClusterConnection>) -> c_int {
+    catch_errors(|| {
+        usable(connection)?.abort();
+        Ok(OK)
+    })
+}
+
 /// Closes the connection without waiting for answers, and frees it.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_free(connection: Option<Box<ClusterConnection>>) {
     catch_errors(|| {
-        drop(connection);
+        // A subscription would keep it open.
+        connection.into_iter().for_each(|it| it.abort());
         Ok(OK)
     });
 }
@@ -207,7 +222,7 @@ pub extern "C" fn coracle_last_error() -> *const c_char {
 }
 
 fn usable(connection: Option<&ClusterConnection>) -> Result<&ClusterConnection, ConnectionError> {
-    connection::check_process(required(connection, "connection")?)
+    check_process(required(connection, "connection")?)
 }
 
 /// A negative time is no limit.
@@ -230,18 +245,18 @@ unsafe fn read_text<'a>(text: *const c_char, name: &str) -> Result<&'a str, Conn
 
 /// # Safety
 /// `next` is null or an array of C strings that ends with null.
-unsafe fn read_options(mut next: *const *const c_char) -> Result<ConnectOptions, ConnectionError> {
-    let mut options = ConnectOptions::new();
+unsafe fn read_texts<'a>(
+    mut next: *const *const c_char,
+    name: &str,
+) -> Result<Vec<&'a str>, ConnectionError> {
+    let mut texts = Vec::new();
     // SAFETY: `next` is null or within the array, because the loop ends at the array's null.
     while let Some(entry) = unsafe { next.as_ref() }.filter(|entry| !entry.is_null()) {
         // SAFETY: each entry before the null is a C string.
-        let entry = unsafe { read_text(*entry, "an option") }?;
-        let invalid = || ConnectionError::InvalidArgument(format!("{entry}: expected name=value"));
-        let (name, value) = entry.split_once('=').ok_or_else(invalid)?;
-        options = options.set(name, value)?;
+        texts.push(unsafe { read_text(*entry, name) }?);
         next = next.wrapping_add(1);
     }
-    Ok(options)
+    Ok(texts)
 }
 
 /// # Safety

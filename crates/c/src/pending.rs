@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::ffi::c_int;
 
-use connection::{ClusterConnection, ConnectionError, PendingAnswer, Received};
+use connection::foreign::OfProcess;
+use connection::{ClusterConnection, ConnectionError, PendingAnswer};
 
 use crate::result::{OK, catch_errors};
 use crate::{CReceived, Out, required, to_timeout, usable};
@@ -13,23 +14,11 @@ thread_local! {
 }
 
 /// `coracle_pending` of the header.
-pub struct CPending {
-    answer: Option<PendingAnswer>,
-    process_id: u32,
-}
-
-impl Drop for CPending {
-    fn drop(&mut self) {
-        // The answer needs a lock that the connection's thread may have held at a fork.
-        if std::process::id() != self.process_id {
-            std::mem::forget(self.answer.take());
-        }
-    }
-}
+pub struct CPending(OfProcess<PendingAnswer>);
 
 /// Keeps the answer in this thread's last error, if that has one.
 pub(crate) fn on_error(error: &ConnectionError) {
-    let keep = |it| Box::new(CPending { answer: Some(it), process_id: std::process::id() });
+    let keep = |it| Box::new(CPending(OfProcess::new(it)));
     let _ = LAST_PENDING.try_with(|last| last.set(error.take_pending().map(keep)));
 }
 
@@ -50,9 +39,9 @@ pub extern "C" fn coracle_wait(
     catch_errors(|| {
         let answer = required(answer, "answer")?.write(CReceived::EMPTY);
         usable(connection)?;
-        let pending = required(pending.and_then(|it| it.answer.as_mut()), "pending")?;
+        let pending = required(pending, "pending")?.0.get()?;
         let payload = pending.wait_for(to_timeout(timeout_ms))?;
-        *answer = Received::Answer { number: 0, payload }.into();
+        *answer = CReceived::answer(&payload);
         Ok(OK)
     })
 }

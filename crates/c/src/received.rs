@@ -51,17 +51,19 @@ impl CReceived {
         }
     }
 
+    pub(crate) fn answer(payload: &[u8]) -> Self {
+        Received::Answer { number: 0, payload }.into()
+    }
+
     /// Appends a zero byte, so that C can print a payload of text.
-    fn with_payload(mut bytes: Vec<u8>) -> Self {
-        let length = bytes.len();
-        bytes.reserve_exact(1);
-        bytes.push(0);
+    fn with_payload(bytes: &[u8]) -> Self {
+        let (length, bytes) = (bytes.len(), [bytes, &[0]].concat());
         Self { payload: Box::into_raw(bytes.into_boxed_slice()).cast(), length, ..Self::EMPTY }
     }
 }
 
-impl From<Received> for CReceived {
-    fn from(received: Received) -> Self {
+impl From<Received<&[u8]>> for CReceived {
+    fn from(received: Received<&[u8]>) -> Self {
         let empty = Self::EMPTY;
         match received {
             Received::Answer { number, payload } => {

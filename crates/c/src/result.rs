@@ -5,7 +5,8 @@ use std::cell::RefCell;
 use std::ffi::{CString, c_char, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use connection::{ConnectionError, FeedError, ReportError};
+use connection::ConnectionError;
+use connection::foreign::error_name;
 
 pub(crate) const OK: c_int = 0;
 pub(crate) const NOTHING: c_int = 1;
@@ -25,6 +26,7 @@ const ANSWER_TOO_LONG: c_int = -13;
 const TOO_LATE: c_int = -14;
 const OTHER_HISTORY: c_int = -15;
 const DISCONNECTED: c_int = -16;
+const COPY_LOST: c_int = -17;
 
 thread_local! {
     static LAST_ERROR: RefCell<CString> = RefCell::default();
@@ -50,27 +52,24 @@ pub(crate) fn last_error() -> *const c_char {
     LAST_ERROR.try_with(|last| last.borrow().as_ptr()).unwrap_or(c"".as_ptr())
 }
 
-const fn code_of(error: &ConnectionError) -> c_int {
-    match error {
-        ConnectionError::InvalidArgument(_) | ConnectionError::RequestWithoutNumbers => {
-            INVALID_ARGUMENT
-        }
-        ConnectionError::ConnectTimeout { .. } => CONNECT_TIMEOUT,
-        ConnectionError::Rejected { .. } => REJECTED,
-        ConnectionError::ServiceNotNumbered { .. } => SERVICE_NOT_NUMBERED,
-        ConnectionError::MessageTooLong { .. } => MESSAGE_TOO_LONG,
-        ConnectionError::AnswerTooLong { .. } => ANSWER_TOO_LONG,
-        ConnectionError::SendTimeout { .. } => SEND_TIMEOUT,
-        ConnectionError::AnswerTimeout { .. } => ANSWER_TIMEOUT,
-        ConnectionError::Forgotten => FORGOTTEN,
-        ConnectionError::Disconnected => DISCONNECTED,
-        ConnectionError::Closed => CLOSED,
-        ConnectionError::QueriesUnsupported | ConnectionError::QueryRefused { .. } => QUERY_REFUSED,
-        ConnectionError::QueryTimeout { .. } => QUERY_TIMEOUT,
-        ConnectionError::Feed(FeedError::TooLate { .. }) => TOO_LATE,
-        ConnectionError::Feed(FeedError::OtherHistory { .. })
-        | ConnectionError::Reports(ReportError::UnknownNumber { .. }) => OTHER_HISTORY,
-        ConnectionError::Feed(FeedError::InvalidPlace(_)) => INVALID_ARGUMENT,
+fn code_of(error: &ConnectionError) -> c_int {
+    match error_name(error).unwrap_or_default() {
+        "InvalidArgument" => INVALID_ARGUMENT,
+        "ConnectTimeout" => CONNECT_TIMEOUT,
+        "Rejected" => REJECTED,
+        "ServiceNotNumbered" => SERVICE_NOT_NUMBERED,
+        "MessageTooLong" => MESSAGE_TOO_LONG,
+        "AnswerTooLong" => ANSWER_TOO_LONG,
+        "SendTimeout" => SEND_TIMEOUT,
+        "AnswerTimeout" => ANSWER_TIMEOUT,
+        "Forgotten" => FORGOTTEN,
+        "Disconnected" => DISCONNECTED,
+        "Closed" => CLOSED,
+        "QueriesUnsupported" | "QueryRefused" => QUERY_REFUSED,
+        "QueryTimeout" => QUERY_TIMEOUT,
+        "CopyLost" => COPY_LOST,
+        "TooLate" => TOO_LATE,
+        "OtherHistory" => OTHER_HISTORY,
         _ => FAILED,
     }
 }

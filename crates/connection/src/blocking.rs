@@ -24,8 +24,7 @@ pub(crate) fn block_on_with<F: Future>(
     timeout: Duration,
     mut wait: impl FnMut(Duration),
 ) -> Option<F::Output> {
-    // The thread's waker is gone while its other thread-local values are dropped.
-    let waker = WAKER.try_with(Waker::clone).unwrap_or_else(|_| ParkedThread::waker());
+    let waker = with_waker(Waker::clone);
     // Most calls are ready at once, and need no clock.
     let mut deadline = None;
     loop {
@@ -38,6 +37,12 @@ pub(crate) fn block_on_with<F: Future>(
         }
         wait(remaining);
     }
+}
+
+/// Lends the waker that unparks this thread.
+pub(crate) fn with_waker<T>(action: impl Fn(&Waker) -> T) -> T {
+    // The thread's waker is gone while its other thread-local values are dropped.
+    WAKER.try_with(&action).unwrap_or_else(|_| action(&ParkedThread::waker()))
 }
 
 /// A time of the monotonic clock.

@@ -16,8 +16,10 @@ pub mod directory;
 mod error;
 mod exchange;
 mod feed;
+pub mod foreign;
 mod idling;
 mod inbox;
+mod keys;
 mod link;
 mod mailbox;
 mod media_driver;
@@ -47,11 +49,13 @@ pub use cluster_client::{FeedError, FeedEvent, FeedPlace, LogIdentity, TableCopy
 pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
+pub use keys::{with_key, with_key_async};
 pub use options::{ConnectOptions, DriverChoice, check_options, timeout_ms};
 pub use query::{PendingQuery, query_timeout_error};
 pub use stepping::{Stepper, block_on_call};
 pub use subscription::{FeedSubscription, SubscribeOptions};
 
+use calls::{Payload, into_vec};
 use mailbox::{Call, Mailbox};
 use stepping::Stepping;
 use thread::WorkerThread;
@@ -206,8 +210,19 @@ impl ClusterConnection {
     /// # Errors
     /// As [`ClusterConnection::send`], except for the timeout.
     pub async fn send_async(&self, message: &[u8]) -> Result<u64, ConnectionError> {
+        match self.try_send(message)? {
+            Some(number) => Ok(number),
+            None => Call::new(&self.mailbox).send(message).await,
+        }
+    }
+
+    /// Like [`ClusterConnection::send`], but returns `None` where that would block.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::send`], except for the timeout.
+    pub fn try_send(&self, message: &[u8]) -> Result<Option<u64>, ConnectionError> {
         self.check_is_writable()?;
-        Call::new(&self.mailbox).send(message).await
+        self.mailbox.try_send(message)
     }
 
     /// Returns what arrived next: an answer to [`ClusterConnection::send`], another message of the
@@ -228,8 +243,31 @@ impl ClusterConnection {
     /// # Errors
     /// As [`ClusterConnection::receive`].
     pub async fn receive_async(&self) -> Result<Received, ConnectionError> {
-        self.acknowledge_own().await;
-        Call::new(&self.mailbox).receive().await
+        Ok(self.next_received().await?.map(|it| into_vec(std::mem::take(it))))
+    }
+
+    /// Like [`ClusterConnection::receive`], but lends the bytes to `read`, and returns its result.
+    /// So an answer of up to 128 bytes needs no allocation.
+    ///
+    /// # Errors
+    /// As [`ClusterConnection::receive`].
+    pub fn receive_with<T>(
+        &self,
+        timeout: Duration,
+        read: impl FnOnce(Received<&[u8]>) -> T,
+    ) -> Result<Option<T>, ConnectionError> {
+        let received = match timeout.is_zero() {
+            true => blocking::with_waker(|caller| self.mailbox.try_receive(caller)),
+            false => block_on(pin!(self.next_received()), timeout),
+        };
+        Ok(received.transpose()?.map(|mut it| read(it.map(|bytes| &bytes[..]))))
+    }
+
+    async fn next_received(&self) -> Result<Received<Payload>, ConnectionError> {
+        match poll_fn(|context| Poll::Ready(self.mailbox.try_receive(context.waker()))).await {
+            Some(received) => received,
+            None => Call::new(&self.mailbox).receive().await,
+        }
     }
 
     /// Acknowledges all reports up to the one with this number, so that the service may delete
@@ -247,11 +285,6 @@ impl ClusterConnection {
     #[must_use]
     pub fn report_cursor(&self) -> ReportCursor {
         self.mailbox.report_cursor()
-    }
-
-    async fn acknowledge_own(&self) {
-        let caller = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
-        self.mailbox.confirm_reports(Some(&caller));
     }
 
     /// Waits until all messages are answered. Without numbered messages, waits until the media
@@ -272,7 +305,7 @@ impl ClusterConnection {
     pub fn close(&self) -> Result<(), ConnectionError> {
         let flushed = block_on(pin!(self.flush_async()), self.timeout);
         let flushed = flushed.unwrap_or_else(|| Err(answer_timeout(&self.mailbox, self.timeout)));
-        block_on(pin!(self.acknowledge_own()), Duration::ZERO);
+        blocking::with_waker(|caller| self.mailbox.confirm_reports(Some(caller)));
         self.abort();
         flushed
     }
@@ -413,18 +446,4 @@ pub fn hold_report(connection: &ClusterConnection, number: u64) {
 /// called `receive` again.
 pub fn acknowledge_returned(connection: &ClusterConnection) {
     connection.mailbox.confirm_reports(None);
-}
-
-/// For the libraries of other languages, whose programs fork.
-///
-/// # Errors
-/// This is a forked child, which lacks the connection's thread.
-pub fn check_process(
-    connection: &ClusterConnection,
-) -> Result<&ClusterConnection, ConnectionError> {
-    if connection.worker.as_ref().is_none_or(|worker| worker.is_in_this_process()) {
-        return Ok(connection);
-    }
-    let text = "the connection belongs to the parent process: connect again after a fork";
-    Err(ConnectionError::Failed(text.to_string()))
 }

@@ -10,6 +10,7 @@ mod call;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, PoisonError};
 use std::task::Waker;
 
@@ -17,7 +18,7 @@ use cluster_client::LogIdentity;
 use cluster_client::reports::ReportCursor;
 use runtime::{Nanos, Work};
 
-use super::calls::{CallId, Calls, Payload, into_vec};
+use super::calls::{CallId, Calls, Payload};
 use super::inbox::Inbox;
 use super::message_queue::MessageQueue;
 use super::query::QueryTable;
@@ -59,6 +60,8 @@ pub(crate) struct Mailbox {
     state: Mutex<State>,
     pub(crate) queries: QueryTable,
     pub(crate) turn: Turn,
+    /// Whether the service has said that it knows idempotency keys.
+    pub(crate) accepts_keys: AtomicBool,
 }
 
 struct State {
@@ -122,6 +125,7 @@ impl Mailbox {
             state: Mutex::new(state),
             queries: QueryTable::default(),
             turn: Turn::new(wake_worker),
+            accepts_keys: AtomicBool::new(false),
         }
     }
 
@@ -195,11 +199,7 @@ impl Mailbox {
     /// Lets the worker acknowledge the service's reports that `receive` has returned to `caller`,
     /// or to any caller.
     pub(crate) fn confirm_reports(&self, caller: Option<&Waker>) {
-        // Wakes the worker only once the inbox is empty, so that a batch of reports costs one
-        // system call.
-        if self.with_state(|it| {
-            it.report_progress.confirm(caller, &mut it.wakers_to_call) && it.inbox.is_empty()
-        }) {
+        if self.with_state(|it| it.confirm_reports(caller)) {
             self.wake_worker();
         }
     }
@@ -264,6 +264,12 @@ impl State {
         self.used_slots == 0 && self.calls.is_empty() && self.ended.is_none()
     }
 
+    /// Returns whether to wake the worker. That waits until the inbox is empty, so that a batch of
+    /// reports costs one system call.
+    fn confirm_reports(&mut self, caller: Option<&Waker>) -> bool {
+        self.report_progress.confirm(caller, &mut self.wakers_to_call) && self.inbox.is_empty()
+    }
+
     /// Returns when the worker has to look again.
     fn hand_over(&mut self, events: &mut Vec<WorkerEvent>, now: Nanos) -> Nanos {
         let (waiting, since) = &mut self.handed_over;
@@ -321,11 +327,12 @@ impl State {
         self.finish_message(now);
         match self.take_request(number) {
             Some(id) => self.complete(id, Ok(payload)),
-            None => self.add_to_inbox(Received::Answer { number, payload: into_vec(payload) }),
+            None => self.add_to_inbox(Received::Answer { number, payload }),
         }
     }
 
-    fn on_received(&mut self, received: Received, now: Nanos) {
+    fn on_received(&mut self, mut received: Received, now: Nanos) {
+        let received = received.map(|it| Payload::from(mem::take(it)));
         let (number, error) = match received {
             Received::Unanswered { number } => (number, ConnectionError::Forgotten),
             Received::AnswerTooLong { number, length, max } => {
@@ -348,7 +355,7 @@ impl State {
         self.wakers_to_call.extend(call.waker.take());
     }
 
-    fn add_to_inbox(&mut self, received: Received) {
+    fn add_to_inbox(&mut self, received: Received<Payload>) {
         self.inbox.push(received);
         self.wake(|state| &mut state.waiting_for_inbox);
     }
@@ -384,8 +391,13 @@ impl State {
         }
     }
 
-    /// Accepts the message and returns its number, or returns `None` if no slot is free.
-    fn accept(&mut self, id: CallId, message: &[u8]) -> Option<Result<u64, ConnectionError>> {
+    /// Accepts the message and returns its number, or returns `None` if no slot is free. A call
+    /// with an id then waits for one.
+    fn accept(
+        &mut self,
+        id: Option<CallId>,
+        message: &[u8],
+    ) -> Option<Result<u64, ConnectionError>> {
         if let Some(error) = &self.ended {
             return Some(Err(error.clone()));
         }
@@ -394,9 +406,10 @@ impl State {
             return Some(Err(ConnectionError::MessageTooLong { length: message.len(), max }));
         }
         self.window.on_message(message.len());
-        if !mem::take(&mut self.calls.get_mut(id)?.has_slot) {
+        let call = id.and_then(|id| self.calls.get_mut(id));
+        if !call.is_some_and(|it| mem::take(&mut it.has_slot)) {
             if self.used_slots >= self.window.size() {
-                self.waiting_for_slot.insert(id);
+                self.waiting_for_slot.extend(id);
                 return None;
             }
             self.used_slots += 1;
@@ -414,7 +427,7 @@ impl State {
         message: &[u8],
         is_request: bool,
     ) -> Option<Result<Accepted, ConnectionError>> {
-        Some(self.accept(id, message)?.map(|number| {
+        Some(self.accept(Some(id), message)?.map(|number| {
             if is_request {
                 self.requests.push_back((number, id));
             }
@@ -422,15 +435,12 @@ impl State {
         }))
     }
 
-    fn receive(&mut self, id: CallId, caller: &Waker) -> Option<Result<Received, ConnectionError>> {
+    fn receive(&mut self, caller: &Waker) -> Option<Result<Received<Payload>, ConnectionError>> {
         if let Some(error) = self.report_progress.error() {
             return self.error_if_ended().or(Some(Err(error)));
         }
         let had_room = self.inbox.has_room_for_answers();
-        let Some(received) = self.inbox.pop() else {
-            self.waiting_for_inbox.insert(id);
-            return self.error_if_ended();
-        };
+        let Some(received) = self.inbox.pop() else { return self.error_if_ended() };
         self.report_progress.on_returned(&received, caller);
         if !had_room && self.inbox.has_room_for_answers() {
             self.wake(|state| &mut state.waiting_for_inbox);
@@ -516,6 +526,20 @@ mod tests {
     }
 
     #[test]
+    fn a_caller_that_never_waits_takes_no_slot_from_one_that_does() {
+        let mailbox = open_mailbox(1);
+        assert_eq!([b"1", b"x"].map(|it| mailbox.try_send(it)), [Ok(Some(1)), Ok(None)]);
+        let mut waiting = send(&mailbox, b"2");
+        assert_eq!((poll_once(waiting.as_mut()), mailbox.try_receive(Waker::noop())), (None, None));
+        assert_eq!(deliver(&mailbox, answer(1, 0)), [b"1"]);
+        assert_eq!((mailbox.try_send(b"x"), poll_once(waiting.as_mut())), (Ok(None), Some(2)));
+        let received = mailbox.try_receive(Waker::noop());
+        assert!(matches!(received, Some(Ok(Received::Answer { number: 1, .. }))));
+        mailbox.end(ConnectionError::Closed);
+        assert_eq!(mailbox.try_send(b"x"), Err(ConnectionError::Closed));
+    }
+
+    #[test]
     fn the_answer_to_a_cancelled_request_is_discarded() {
         let mailbox = open_mailbox(1);
         assert!(matches!(poll_once(pin!(Call::request(&mailbox, b"1"))), Some(Ok(_))));
@@ -584,8 +608,8 @@ mod tests {
     #[test]
     fn receive_on_an_ended_connection_returns_the_queued_events_and_then_the_error() {
         let mailbox = open_mailbox(1);
+        deliver(&mailbox, WorkerEvent::Received(Received::NewSession { session_id: 2 }));
         let event = Received::NewSession { session_id: 2 };
-        deliver(&mailbox, WorkerEvent::Received(event.clone()));
         mailbox.end(ConnectionError::Closed);
         let receive = || poll_once(pin!(Call::new(&mailbox).receive()));
         assert_eq!((receive(), receive()), (Some(Ok(event)), Some(Err(ConnectionError::Closed))));

@@ -6,6 +6,7 @@ use std::task::Waker;
 use cluster_client::reports::{ReportCursor, ReportError, ReportEvent, ReportReceiver};
 use runtime::Nanos;
 
+use super::calls::Payload;
 use super::mailbox::WorkerEvent;
 use super::{ConnectOptions, ConnectionError, Received};
 
@@ -65,7 +66,7 @@ impl ReportProgress {
         Self { is_automatic, returned, processed: returned.number(), held: Vec::new() }
     }
 
-    pub(crate) fn on_returned(&mut self, received: &Received, caller: &Waker) {
+    pub(crate) fn on_returned(&mut self, received: &Received<Payload>, caller: &Waker) {
         let (count, cursor) = match received {
             Received::Report { number, payload } => (1, ReportCursor::after(*number, payload)),
             Received::ReportsLost { count, last } => (*count, (*last).into()),
@@ -156,7 +157,7 @@ mod tests {
         let mut progress = ReportProgress::new(&ConnectOptions::new());
         let [slow, quick] = [(); 2].map(|()| Waker::from(Arc::new(Caller)));
         for (number, caller) in [(1, &slow), (2, &quick)] {
-            progress.on_returned(&Received::Report { number, payload: Vec::new() }, caller);
+            progress.on_returned(&Received::Report { number, payload: Payload::new() }, caller);
         }
         assert!(!progress.confirm(Some(&quick), &mut Vec::new()));
         (progress, slow)

@@ -85,6 +85,7 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
         }
     }
     let (name, (parameters, arguments, bounds)) = (&input.ident, generics.split_for_impl());
+    let schemas = [schema_method("event"), schema_method("report")];
     Ok(quote! {
         impl #parameters ::coracle::typed::State for #name #arguments #bounds {
             const FIELDS: &'static [::coracle::typed::Field<Self>] = &[#(#stored),*];
@@ -104,14 +105,23 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
                 use ::coracle::typed::derived::Fallback as _;
                 <::coracle::typed::derived::Any<Self>>::check_report(report, dropped)
             }
-            fn json_schema_of_events(
-                types: &mut ::coracle::typed::derived::Types,
-            ) -> ::core::option::Option<::coracle::typed::derived::Schema> {
-                use ::coracle::typed::derived::Fallback as _;
-                <::coracle::typed::derived::Any<Self>>::event_schema(types)
-            }
+            #(#schemas)*
         }
     })
+}
+
+/// The method that describes the events or reports of a state, if it has any.
+fn schema_method(kind: &str) -> TokenStream {
+    let method = quote::format_ident!("json_schema_of_{kind}s");
+    let source = quote::format_ident!("{kind}_schema");
+    quote! {
+        fn #method(
+            types: &mut ::coracle::typed::derived::Types,
+        ) -> ::core::option::Option<::coracle::typed::derived::Schema> {
+            use ::coracle::typed::derived::Fallback as _;
+            <::coracle::typed::derived::Any<Self>>::#source(types)
+        }
+    }
 }
 
 /// An error points at the type of the field.

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use connection::Received;
-use connection::{ConnectOptions, ConnectionError};
-use connection::{FeedError, ReportError};
+use connection::foreign::{error_name, subscribe_options};
+use connection::{ConnectOptions, ConnectionError, SubscribeOptions};
 use pyo3::intern;
 use pyo3::prelude::*;
+use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict};
 
 /// Reads the keyword arguments of `connect`. `None` stands for the default.
@@ -32,6 +33,31 @@ pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Conn
         };
     }
     Ok(options)
+}
+
+pub(crate) fn to_subscribe_options(
+    topics: Option<&[String]>,
+    after: Option<&Bound<'_, PyAny>>,
+    multicast: Option<&str>,
+) -> PyResult<SubscribeOptions> {
+    let after = after.map_or_else(|| "newest".into(), ToString::to_string);
+    subscribe_options(topics, &after, multicast).map_err(to_exception)
+}
+
+/// An idempotency key. Text is sent in UTF-8.
+#[derive(FromPyObject)]
+pub(crate) enum Key {
+    Text(String),
+    Bytes(PyBackedBytes),
+}
+
+impl Key {
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Text(text) => text.as_bytes(),
+            Self::Bytes(bytes) => bytes,
+        }
+    }
 }
 
 /// Infinity becomes the longest duration.
@@ -68,29 +94,7 @@ pub(crate) fn to_object(py: Python<'_>, received: Received) -> PyResult<Bound<'_
 
 /// Creates an exception of one of the classes in `_errors.py`.
 pub(crate) fn to_exception(error: ConnectionError) -> PyErr {
-    let class = match error {
-        ConnectionError::InvalidArgument(_) | ConnectionError::RequestWithoutNumbers => {
-            "InvalidArgument"
-        }
-        ConnectionError::ConnectTimeout { .. } => "ConnectTimeout",
-        ConnectionError::Rejected { .. } => "Rejected",
-        ConnectionError::ServiceNotNumbered { .. } => "ServiceNotNumbered",
-        ConnectionError::MessageTooLong { .. } => "MessageTooLong",
-        ConnectionError::AnswerTooLong { .. } => "AnswerTooLong",
-        ConnectionError::SendTimeout { .. } => "SendTimeout",
-        ConnectionError::AnswerTimeout { .. } => "AnswerTimeout",
-        ConnectionError::Forgotten => "Forgotten",
-        ConnectionError::Disconnected => "Disconnected",
-        ConnectionError::Closed => "Closed",
-        ConnectionError::QueriesUnsupported => "QueriesUnsupported",
-        ConnectionError::QueryRefused { .. } => "QueryRefused",
-        ConnectionError::QueryTimeout { .. } => "QueryTimeout",
-        ConnectionError::Feed(FeedError::TooLate { .. }) => "TooLate",
-        ConnectionError::Feed(FeedError::OtherHistory { .. })
-        | ConnectionError::Reports(ReportError::UnknownNumber { .. }) => "OtherHistory",
-        ConnectionError::Feed(FeedError::InvalidPlace(_)) => "InvalidArgument",
-        _ => "Error",
-    };
+    let class = error_name(&error).unwrap_or("Error");
     Python::attach(|py| {
         let classes = py.import("coracle._errors");
         let exception = classes.and_then(|it| it.call_method1(class, (error.to_string(),)));

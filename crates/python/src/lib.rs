@@ -9,19 +9,22 @@ mod convert;
 mod feed;
 mod operations;
 mod pending;
+mod subscription;
 
 use std::pin::pin;
 use std::time::Duration;
 
-use connection::{ClusterConnection, ConnectionError};
+use connection::foreign::check_process;
+use connection::{ClusterConnection, ConnectionError, with_key_async};
 use connection::{LateAnswer, PendingQuery, block_on, block_on_call};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyDict;
 
-use convert::{to_duration, to_exception, to_object, to_options};
+use convert::{Key, to_duration, to_exception, to_object, to_options, to_subscribe_options};
 use pending::{PendingAnswer, SharedAnswer};
 use sha2 as _;
+use subscription::Subscription;
 
 /// How often a waiting call checks for signals, such as Ctrl-C, so that Python can handle them.
 const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,17 +56,22 @@ struct Connection {
 
 #[pymethods]
 impl Connection {
-    /// Sends a message, and returns the service's answer to it.
-    #[pyo3(signature = (message, timeout = None))]
+    /// Sends a message, and returns the service's answer to it. If any client with this principal
+    /// has sent the idempotency key `key` before, that is the earlier answer.
+    #[pyo3(signature = (message, timeout = None, *, key = None))]
     fn request(
         &self,
         py: Python<'_>,
         message: PyBackedBytes,
         timeout: Option<f64>,
+        key: Option<Key>,
     ) -> PyResult<Vec<u8>> {
         let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
         let mut pending = None;
-        let answer = async { pending.insert(cluster.start_request_async(&message).await?).await };
+        let answer = async {
+            let message = with_key_async(cluster, key.as_ref().map(Key::bytes), &message).await?;
+            pending.insert(cluster.start_request_async(&message).await?).await
+        };
         let answer = call(py, cluster, answer, waited)?;
         answer.ok_or_else(|| match pending {
             Some(it) => SharedAnswer::new(it).add_to(py, self.answer_timeout(waited)),
@@ -94,15 +102,39 @@ impl Connection {
     ) -> PyResult<Vec<u8>> {
         let (cluster, waited) = (self.cluster()?, self.timeout(timeout)?);
         let answer = call(py, cluster, cluster.query_async(&query), waited)?;
-        answer.ok_or_else(|| to_exception(connection::query_timeout_error(cluster, waited)))
+        answer.ok_or_else(|| self.query_timeout(waited))
     }
 
     /// Sends a message, and returns its number. `receive` returns the answer with that number.
-    #[pyo3(signature = (message, timeout = None))]
-    fn send(&self, py: Python<'_>, message: PyBackedBytes, timeout: Option<f64>) -> PyResult<u64> {
+    #[pyo3(signature = (message, timeout = None, *, key = None))]
+    fn send(
+        &self,
+        py: Python<'_>,
+        message: PyBackedBytes,
+        timeout: Option<f64>,
+        key: Option<Key>,
+    ) -> PyResult<u64> {
         let waited = self.timeout(timeout)?;
-        let number = wait(py, self.cluster()?.send_async(&message), waited)?;
+        let number = wait(py, send(self.cluster()?, key, message), waited)?;
         number.ok_or_else(|| self.send_timeout(waited))
+    }
+
+    /// After the answer `error: keys full`: in how many seconds there is room for a new key.
+    fn key_wait(&self, py: Python<'_>) -> PyResult<f64> {
+        Ok(self.ask(py, self.cluster()?.key_wait_async())?.as_secs_f64())
+    }
+
+    /// Has the events of these topics pushed, or all events. They begin after a place or a number.
+    #[pyo3(signature = (topics = None, *, after = None, multicast = None))]
+    fn subscribe(
+        &self,
+        py: Python<'_>,
+        topics: Option<Vec<String>>,
+        after: Option<&Bound<'_, PyAny>>,
+        multicast: Option<&str>,
+    ) -> PyResult<Subscription> {
+        let options = to_subscribe_options(topics.as_deref(), after, multicast)?;
+        self.ask(py, self.cluster()?.subscribe_async(options)).map(Subscription::new)
     }
 
     /// Returns what arrives next: an answer to `send`, another message of the service, or an event.
@@ -179,7 +211,7 @@ impl Connection {
         _error: &Bound<'_, PyAny>,
         _traceback: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
-        if kind.is_none() && connection::check_process(&self.cluster).is_ok() {
+        if kind.is_none() && check_process(&self.cluster).is_ok() {
             return self.close(kind.py(), None);
         }
         self.abort(kind.py());
@@ -189,12 +221,26 @@ impl Connection {
 
 impl Connection {
     fn cluster(&self) -> PyResult<&ClusterConnection> {
-        connection::check_process(&self.cluster).map_err(to_exception)
+        check_process(&self.cluster).map_err(to_exception)
     }
 
     /// The timeout that was passed to a call. If none was passed, the timeout of the connection.
     fn timeout(&self, seconds: Option<f64>) -> PyResult<Duration> {
         seconds.map_or(Ok(self.cluster.timeout()), |seconds| to_duration("timeout", seconds))
+    }
+
+    /// Waits for something that needs a query.
+    fn ask<T: Send>(
+        &self,
+        py: Python<'_>,
+        future: impl Future<Output = Result<T, ConnectionError>> + Send,
+    ) -> PyResult<T> {
+        let waited = self.cluster.timeout();
+        wait(py, future, waited)?.ok_or_else(|| self.query_timeout(waited))
+    }
+
+    fn query_timeout(&self, waited: Duration) -> PyErr {
+        to_exception(connection::query_timeout_error(&self.cluster, waited))
     }
 
     fn send_timeout(&self, waited: Duration) -> PyErr {
@@ -205,6 +251,15 @@ impl Connection {
         let (status, pending) = (self.cluster.status(), LateAnswer::default());
         to_exception(ConnectionError::AnswerTimeout { waited, status, pending })
     }
+}
+
+async fn send(
+    cluster: &ClusterConnection,
+    key: Option<Key>,
+    message: PyBackedBytes,
+) -> Result<u64, ConnectionError> {
+    let message = with_key_async(cluster, key.as_ref().map(Key::bytes), &message).await?;
+    cluster.send_async(&message).await
 }
 
 /// The result of a query whose time is over, and whose connection has a timeout of zero. The error
@@ -260,6 +315,8 @@ fn call<T: Send>(
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Connection>()?;
     module.add_class::<PendingAnswer>()?;
+    module.add_class::<Subscription>()?;
+    module.add_class::<feed::Pages>()?;
     module.add_class::<operations::Operations>()?;
     module.add_class::<operations::Operation>()?;
     module.add_function(wrap_pyfunction!(feed::feed_query, module)?)?;

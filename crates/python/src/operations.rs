@@ -13,15 +13,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
-use connection::{ClusterConnection, ConnectionError};
-use connection::{PendingAnswer, PendingQuery, Received};
+use connection::{ClusterConnection, ConnectionError, FeedEvent, FeedSubscription};
+use connection::{PendingAnswer, PendingQuery, Received, with_key_async};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyDict;
 
-use crate::convert::{to_exception, to_object, to_options};
+use crate::convert::{Key, to_exception, to_object, to_options, to_subscribe_options};
 use crate::pending::{self, SharedAnswer};
+use crate::subscription::{Subscription, to_objects};
 use crate::{Connection, end_query};
 
 type Pending<T> = Pin<Box<dyn Future<Output = Result<T, ConnectionError>> + Send>>;
@@ -89,9 +90,13 @@ impl Operations {
         connection: &Connection,
         message: PyBackedBytes,
         timeout: Option<f64>,
+        key: Option<Key>,
     ) -> PyResult<Operation> {
         let cluster = connection.cluster()?.clone();
-        let future = async move { cluster.start_request_async(&message).await };
+        let future = async move {
+            let message = with_key_async(&cluster, key.as_ref().map(Key::bytes), &message).await?;
+            cluster.start_request_async(&message).await
+        };
         Ok(self.begin(Step::Submit(Box::pin(future)), connection.timeout(timeout)?))
     }
 
@@ -121,9 +126,10 @@ impl Operations {
         connection: &Connection,
         message: PyBackedBytes,
         timeout: Option<f64>,
+        key: Option<Key>,
     ) -> PyResult<Operation> {
         let cluster = connection.cluster()?.clone();
-        let future = async move { cluster.send_async(&message).await };
+        let future = async move { crate::send(&cluster, key, message).await };
         Ok(self.begin(Step::Send(Box::pin(future)), connection.timeout(timeout)?))
     }
 
@@ -133,6 +139,35 @@ impl Operations {
         connection::acknowledge_returned(&cluster);
         let future = async move { cluster.receive_async().await };
         Ok(self.begin(Step::Receive(Box::pin(future)), timeout))
+    }
+
+    fn key_wait(&self, connection: &Connection) -> PyResult<Operation> {
+        let cluster = connection.cluster()?.clone();
+        let future = async move { cluster.key_wait_async().await };
+        Ok(self.begin(Step::KeyWait(Box::pin(future)), connection.timeout(None)?))
+    }
+
+    fn subscribe(
+        &self,
+        connection: &Connection,
+        topics: Option<Vec<String>>,
+        after: Option<&Bound<'_, PyAny>>,
+        multicast: Option<&str>,
+    ) -> PyResult<Operation> {
+        let options = to_subscribe_options(topics.as_deref(), after, multicast)?;
+        let cluster = connection.cluster()?.clone();
+        let future = async move { cluster.subscribe_async(options).await };
+        Ok(self.begin(Step::Subscribe(Box::pin(future)), connection.timeout(None)?))
+    }
+
+    fn read(
+        &self,
+        connection: &Connection,
+        subscription: &Subscription,
+        timeout: Option<f64>,
+    ) -> PyResult<Operation> {
+        let timeout = connection.timeout(timeout.or(Some(f64::INFINITY)))?;
+        Ok(self.begin(Step::Read(Box::pin(subscription.next())), timeout))
     }
 
     fn flush(&self, connection: &Connection, timeout: Option<f64>) -> PyResult<Operation> {
@@ -161,6 +196,9 @@ enum Step {
     Send(Pending<u64>),
     Receive(Pending<Received>),
     Flush(Pending<()>),
+    KeyWait(Pending<Duration>),
+    Subscribe(Pending<FeedSubscription>),
+    Read(Pending<Vec<FeedEvent>>),
     Done(PyResult<Py<PyAny>>),
     Ended,
 }
@@ -204,6 +242,8 @@ impl Operation {
         match (self.take_step(), connection) {
             (Step::Done(result), _) => result,
             (Step::Receive(_), _) => Ok(py.None()),
+            (Step::Read(_), _) => to_objects(py, Vec::new())?.into_py_any(py),
+            (Step::KeyWait(_) | Step::Subscribe(_), Some(it)) => Err(it.query_timeout(waited)),
             (Step::Query(mut pending), _) => {
                 end_query(&mut pending, waited).map_err(to_exception)?.into_py_any(py)
             }
@@ -262,6 +302,9 @@ fn advance(
         Step::Query(it) => ready!(poll(it, context))?.into_py_any(py),
         Step::Send(it) => ready!(poll(it, context))?.into_py_any(py),
         Step::Receive(it) => to_object(py, ready!(poll(it, context))?).map(Bound::unbind),
+        Step::KeyWait(it) => ready!(poll(it, context))?.as_secs_f64().into_py_any(py),
+        Step::Subscribe(it) => Subscription::new(ready!(poll(it, context))?).into_py_any(py),
+        Step::Read(it) => to_objects(py, ready!(poll(it, context))?)?.into_py_any(py),
         Step::Flush(it) => ready!(poll(it, context)).map(|()| py.None()),
         Step::Done(_) | Step::Ended => Err(to_exception(ConnectionError::Closed)),
     })

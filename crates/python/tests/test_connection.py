@@ -1,6 +1,6 @@
 """Tests of the package with a cluster whose service is `echo`.
 
-`cargo xtask check clients` runs them, and lists the members in the variable MEMBERS.
+`.ci/clients` runs them, and lists the members in the variable MEMBERS.
 """
 
 import multiprocessing

@@ -72,6 +72,10 @@ impl<T: Reports> Any<T> {
         check_report::<T::Report>(report, dropped)
     }
 
+    pub fn report_schema(types: &mut Types) -> Option<Schema> {
+        Some(T::Report::json_schema_of_type(types))
+    }
+
     pub const fn has_reports() -> bool {
         true
     }
@@ -101,6 +105,10 @@ pub trait Fallback<T> {
     }
 
     fn event_schema(_: &mut Types) -> Option<Schema> {
+        None
+    }
+
+    fn report_schema(_: &mut Types) -> Option<Schema> {
         None
     }
 

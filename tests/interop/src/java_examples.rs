@@ -1,4 +1,4 @@
-//! Compiles the examples of docs/clients/java.md, and runs them with processes of `coracle node`.
+//! Compiles the examples of docs/clients/aeron-java.md, and runs them with processes of `coracle node`.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -26,9 +26,9 @@ fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/java")
 }
 
+/// Users of 0.1.0 have copied this client from the manual.
 fn numbered_client(context: &TestContext) -> Result<String, String> {
     const COUNT: i64 = 2_000;
-    let java = context.java.with_sources(&examples(), &context.work.join("classes"))?;
     let (mut members, mut endpoints) = (Vec::new(), Vec::new());
     for id in 0..3 {
         let [ingress, consensus, log, archive] = [(); 4].map(|()| format!("{HOST}:{}", port()));
@@ -39,7 +39,8 @@ fn numbered_client(context: &TestContext) -> Result<String, String> {
     let mut nodes = (0..3).map(start).collect::<Result<Vec<_>, _>>()?;
     wait_for_leader(&nodes)?;
 
-    let mut command = client_command(&java, context, "NumberedClient", &endpoints.join(","));
+    let mut command =
+        client_command(&context.java, context, "NumberedClient", &endpoints.join(","));
     let mut client = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
     let mut input = client.0.stdin.take().ok_or("java has no input")?;
     let mut answers = BufReader::new(client.0.stdout.take().ok_or("java has no output")?).lines();
@@ -177,7 +178,7 @@ mod tests {
         let read = |entry: std::fs::DirEntry| std::fs::read_to_string(entry.path()).unwrap();
         let sources = without_layout(&files.flatten().map(read).collect::<String>());
         let blocks: Vec<_> =
-            include_str!("../../../docs/clients/java.md").split("```java").skip(1).collect();
+            include_str!("../../../docs/clients/aeron-java.md").split("```java").skip(1).collect();
         assert!(!blocks.is_empty());
         for code in blocks.iter().filter_map(|block| block.split("```").next()) {
             assert!(sources.contains(&without_layout(code)), "{code}");

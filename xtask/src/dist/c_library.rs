@@ -27,8 +27,12 @@ pub(super) fn build(root: &Path, output: &Path) -> Result<PathBuf, String> {
     install(&built.join("libcoracle_client.a"), &libraries.join("libcoracle_client.a"), "644")?;
     execute(Command::new("ln").args(["-s", SONAME]).arg(libraries.join("libcoracle_client.so")))?;
     install_text(&pkg_config(), &libraries.join("pkgconfig/coracle_client.pc"))?;
-    let header = "include/coracle_client.h";
-    install(&root.join("crates/c").join(header), &content.join(header), "644")?;
+    for header in ["include/coracle_client.h", "include/coracle_client.hpp"] {
+        install(&root.join("crates/c").join(header), &content.join(header), "644")?;
+    }
+    let (name_for_cmake, cmake) = ("coracle_client-config.cmake", "cmake/coracle_client");
+    let destination = libraries.join(cmake).join(name_for_cmake);
+    install(&root.join("crates/c").join(name_for_cmake), &destination, "644")?;
     for file in ["LICENSE-APACHE", "LICENSE-MIT"] {
         install(&root.join(file), &documents.join(file), "644")?;
     }

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::output_of;
 use super::{VERSION, execute, install, install_licences, install_text};
-use crate::clients::output_of;
 
 const DOCUMENTS: &str = "usr/share/doc/coracle";
 

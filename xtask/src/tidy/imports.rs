@@ -65,7 +65,7 @@ const PRODUCT: [&str; 21] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 38] = [
+const CRATES: [Crate; 40] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -149,7 +149,9 @@ const CRATES: [Crate; 38] = [
         imports: &product_and::<25>(&["order-book", "exchange", "bench", "s3"]),
     },
     Crate { name: "c", layer: 8, imports: &["connection"] },
+    Crate { name: "java", layer: 8, imports: &["connection"] },
     Crate { name: "python", layer: 8, imports: &["os", "connection"] },
+    Crate { name: "clients", layer: 8, imports: &["connection", "coracle"] },
     Crate { name: "chaos", layer: 8, imports: &product_and::<22>(&["order-book"]) },
     Crate { name: "xtask", layer: 8, imports: &product_and::<22>(&["simulation"]) },
 ];

@@ -3,10 +3,10 @@
 use std::future::poll_fn;
 use std::mem;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use super::{Accepted, Mailbox, State};
-use crate::calls::{CallId, into_vec};
+use crate::calls::{CallId, Payload, into_vec};
 use crate::{ConnectionError, Received};
 
 /// One call of a method of the connection. Dropping it removes the call from the mailbox.
@@ -98,8 +98,13 @@ impl Call {
         Poll::Ready(ended.answer.unwrap_or(Err(ConnectionError::Closed)).map(into_vec))
     }
 
-    pub(crate) async fn receive(&self) -> Result<Received, ConnectionError> {
-        poll_fn(|context| self.poll(context, |it| it.receive(self.id, context.waker()))).await
+    pub(crate) async fn receive(&self) -> Result<Received<Payload>, ConnectionError> {
+        let attempt = |state: &mut State, caller: &Waker| {
+            let received = state.receive(caller);
+            state.waiting_for_inbox.extend(received.is_none().then_some(self.id));
+            received
+        };
+        poll_fn(|context| self.poll(context, |it| attempt(it, context.waker()))).await
     }
 
     pub(crate) async fn flush(&self) -> Result<(), ConnectionError> {
@@ -131,6 +136,41 @@ impl Call {
             }
             result.map_or(Poll::Pending, Poll::Ready)
         })
+    }
+}
+
+/// What does not wait needs no call, and takes the lock once.
+impl Mailbox {
+    /// `None` where [`Call::send`] would wait.
+    pub(crate) fn try_send(&self, message: &[u8]) -> Result<Option<u64>, ConnectionError> {
+        let (number, must_wake) = self.with_state(|state| {
+            let number = match state.inbox.has_room_for_answers() {
+                true => state.accept(None, message),
+                false => state.error_if_ended(),
+            };
+            let must_wake = number.is_some() && mem::take(&mut state.is_worker_asleep);
+            (number, must_wake)
+        });
+        if must_wake {
+            self.wake_worker();
+        }
+        number.transpose()
+    }
+
+    /// Acknowledges the reports that `caller` has got before. `None` if nothing has arrived.
+    pub(crate) fn try_receive(
+        &self,
+        caller: &Waker,
+    ) -> Option<Result<Received<Payload>, ConnectionError>> {
+        let (received, must_wake) = self.with_state(|state| {
+            let has_confirmed = state.confirm_reports(Some(caller));
+            state.deliver_handed_over();
+            (state.receive(caller), has_confirmed | mem::take(&mut state.is_turn_vacant))
+        });
+        if must_wake {
+            self.wake_worker();
+        }
+        received
     }
 }
 

@@ -7,11 +7,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use connection::{PendingAnswer, Received, block_on, hold_report};
-use wire::numbered::envelope::KEY_WAIT;
+use typed::{Codec, Data, Events, Refusal, Reports};
 
-use typed::{Codec, Data, Events, QueryAnswerOf, QueryOf, Refusal, Reports, Service};
-
-use super::Subscription;
+use super::{Messages, Subscription};
 use crate::{
     ClusterConnection, ConnectOptions, ConnectionError, FeedEvent, FeedPlace, SubscribeOptions,
     TableCopy,
@@ -51,7 +49,7 @@ pub struct Client<S> {
     service: PhantomData<fn() -> S>,
 }
 
-impl<S: Service> Client<S> {
+impl<S: Messages> Client<S> {
     /// See [`ClusterConnection::connect`].
     pub fn connect(members: &str) -> Result<Self> {
         Self::connect_with(members, ConnectOptions::new())
@@ -107,12 +105,12 @@ impl<S: Service> Client<S> {
 
     /// After [`Refusal::KeysFull`]: how long it takes until this principal has room for a new key.
     pub fn key_wait(&self) -> Result<Duration> {
-        decode(&self.connection.query(KEY_WAIT)?).map(Duration::from_millis)
+        Ok(self.connection.key_wait()?)
     }
 
     /// Like [`Client::key_wait`].
     pub async fn key_wait_async(&self) -> Result<Duration> {
-        decode(&self.connection.query_async(KEY_WAIT).await?).map(Duration::from_millis)
+        Ok(self.connection.key_wait_async().await?)
     }
 
     /// Sends a command without waiting for its answer, so that one thread has many in flight.
@@ -141,12 +139,12 @@ impl<S: Service> Client<S> {
     }
 
     /// Reads the state, linearizably and without the log.
-    pub fn query(&self, query: &QueryOf<S>) -> Result<QueryAnswerOf<S>> {
+    pub fn query(&self, query: &S::Query) -> Result<S::QueryAnswer> {
         decode(&self.connection.query(&self.encode(None, query)?)?)
     }
 
     /// Like [`Client::query`].
-    pub async fn query_async(&self, query: &QueryOf<S>) -> Result<QueryAnswerOf<S>> {
+    pub async fn query_async(&self, query: &S::Query) -> Result<S::QueryAnswer> {
         decode(&self.connection.query_async(&self.encode(None, query)?).await?)
     }
 
@@ -266,7 +264,7 @@ impl<S> fmt::Debug for Client<S> {
 #[must_use = "dropping it discards the answer"]
 pub struct Pending<S>(PendingAnswer, PhantomData<fn() -> S>);
 
-impl<S: Service> Pending<S> {
+impl<S: Messages> Pending<S> {
     /// See [`PendingAnswer::wait`].
     pub fn wait(&mut self) -> Result<S::Answer> {
         decode(&self.0.wait()?)
@@ -283,7 +281,7 @@ impl<S: Service> Pending<S> {
     }
 }
 
-impl<S: Service> Future for Pending<S> {
+impl<S: Messages> Future for Pending<S> {
     type Output = Result<S::Answer>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

@@ -35,6 +35,7 @@
 //! ```
 
 mod client;
+mod messages;
 mod subscription;
 
 use std::process::ExitCode;
@@ -42,6 +43,7 @@ use std::process::ExitCode;
 pub use client::{Client, ClientError, Pending};
 pub use cluster_service::{EventTooLong, OutboxError};
 pub use derive::{Data, DiskKey, State};
+pub use messages::Messages;
 pub use subscription::Subscription;
 pub use typed::{
     Codec, Conflict, ConnectionId, Context, Data, Digits, Disconnect, DisconnectCause, Disconnects,

@@ -8,8 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use wire::cluster::feed::{MAGIC, ServiceTraits, encoded};
-use wire::message::Message as _;
+use wire::cluster::feed::ServiceTraits;
 use wire::numbered::connections::{Socket, SocketEvent};
 use wire::numbered::envelope::Envelope;
 
@@ -193,17 +192,7 @@ async fn watch(shared: &Shared, connection: &ClusterConnection) {
 
 /// A query needs a leader, a majority, and a service that keeps up.
 async fn probe(connection: &ClusterConnection) -> Result<ServiceTraits, String> {
-    let question = ServiceTraits {
-        magic: MAGIC,
-        is_typed: false,
-        accepts_callers: false,
-        is_gateway: false,
-        knows_sockets: false,
-    };
-    let question = encoded(&question);
-    let answer = timeout(PROBE_TIMEOUT, connection.query_async(&question)).await;
-    let answer =
-        answer.unwrap_or_else(|_| Err(connection::query_timeout_error(connection, PROBE_TIMEOUT)));
-    let traits = ServiceTraits::decode(&answer.map_err(|error| error.to_string())?).ok();
-    traits.filter(|it| it.magic == !MAGIC).ok_or_else(|| "a member runs an earlier Coracle".into())
+    let traits = timeout(PROBE_TIMEOUT, connection.service_traits()).await;
+    let timed_out = |_| Err(connection::query_timeout_error(connection, PROBE_TIMEOUT));
+    traits.unwrap_or_else(timed_out).map_err(|error| error.to_string())
 }

@@ -47,5 +47,9 @@ fn with_types(answer: &[u8]) -> Option<Value> {
         let stream = &mut all["paths"]["/feed"]["get"]["responses"]["200"]["content"];
         stream["text/event-stream"]["schema"] = event.clone();
     }
+    // No route has reports, but clients in other languages generate their types from this.
+    if let Some(report) = types.get("report").filter(|it| !it.is_null()) {
+        all["x-coracle-report"] = report.clone();
+    }
     Some(all)
 }

@@ -27,9 +27,9 @@ from ._errors import (
     ServiceNotNumbered,
     TooLate,
 )
-from ._feed import AsyncFeed, Feed, FeedEvent
+from ._feed import AsyncFeed, Feed, FeedEvent, TopicEvent
 from ._follow import Update, follow
-from ._native import Connection, PendingAnswer, connect
+from ._native import Connection, PendingAnswer, Subscription, connect
 from ._received import (
     Answer,
     Dropped,
@@ -77,8 +77,10 @@ __all__ = [
     "Row",
     "SendTimeout",
     "ServiceNotNumbered",
+    "Subscription",
     "TooLate",
     "TooLongAnswer",
+    "TopicEvent",
     "Unanswered",
     "Update",
     "connect",

@@ -3,7 +3,8 @@
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ._errors import CopyLost, QueriesUnsupported, QueryRefused
+from ._errors import CopyLost, QueriesUnsupported
+from ._native import Pages
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -24,24 +25,17 @@ class Row(NamedTuple):
 
 class _Pages:
     def __init__(self, tables: tuple[str, ...]) -> None:
-        self._query: bytes | None = b"\x04copy\n" + "\n".join(tables).encode()
-        self._place, self._unfinished = "", b""
+        self._pages = Pages(tables)
 
     @property
     def place(self) -> str:
         """From where to follow the feed. It is known once all rows are read."""
-        if self._query is not None:
+        if (place := self._pages.place) is None:
             raise RuntimeError("the copy has further rows")
-        return self._place
+        return place
 
     def _advance(self, answer: bytes) -> list[Row]:
-        head, separator, text = answer.partition(b"\n")
-        if not separator or head.count(b" ") != 1:
-            raise QueryRefused("the service is not typed, or its member runs an earlier Coracle")
-        self._place, page = head.decode().split()
-        self._query = None if page == "end" else b"\x04page\n" + page.encode()
-        *lines, self._unfinished = (self._unfinished + text).split(b"\n")
-        return [Row(**json.loads(line)) for line in lines]
+        return [Row(**json.loads(row)) for row in self._pages.advance(answer)]
 
 
 class Copy(_Pages):
@@ -52,9 +46,9 @@ class Copy(_Pages):
         self._connection = connection
 
     def __iter__(self) -> Iterator[Row]:
-        while self._query is not None:
+        while (query := self._pages.query) is not None:
             try:
-                answer = self._connection.query(self._query)
+                answer = self._connection.query(query)
             except QueriesUnsupported:
                 raise CopyLost(_LOST) from None
             yield from self._advance(answer)
@@ -68,9 +62,9 @@ class AsyncCopy(_Pages):
         self._connection = connection
 
     async def __aiter__(self) -> AsyncIterator[Row]:
-        while self._query is not None:
+        while (query := self._pages.query) is not None:
             try:
-                answer = await self._connection.query(self._query)
+                answer = await self._connection.query(query)
             except QueriesUnsupported:
                 raise CopyLost(_LOST) from None
             for row in self._advance(answer):

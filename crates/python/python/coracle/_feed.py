@@ -18,6 +18,17 @@ class FeedEvent(NamedTuple):
     payload: bytes
 
 
+class TopicEvent(NamedTuple):
+    """An event of a subscription. Those of a public topic count from 1 in `topic_number`."""
+
+    number: int
+    place: str
+    time: int
+    payload: bytes
+    topic: str
+    topic_number: int
+
+
 class Feed:
     """Reads the events after a number, a place, "oldest" or "newest". One thread may use it."""
 

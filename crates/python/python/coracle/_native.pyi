@@ -1,20 +1,66 @@
+from collections.abc import Sequence
 from os import PathLike
 from typing import Any, final
 
+from ._feed import TopicEvent
 from ._received import Received
 
-__all__ = ["Connection", "Operation", "Operations", "PendingAnswer", "connect"]
+__all__ = [
+    "Connection",
+    "Operation",
+    "Operations",
+    "Pages",
+    "PendingAnswer",
+    "Subscription",
+    "connect",
+]
 
 @final
 class PendingAnswer: ...
 
 @final
+class Pages:
+    def __new__(cls, tables: Sequence[str]) -> Pages: ...
+    @property
+    def query(self) -> bytes | None: ...
+    @property
+    def place(self) -> str | None: ...
+    def advance(self, answer: bytes) -> list[str]: ...
+
+@final
+class Subscription:
+    def read(self, timeout: float | None = None) -> list[TopicEvent]: ...
+    @property
+    def place(self) -> str: ...
+    def close(self) -> None: ...
+
+@final
 class Connection:
-    def request(self, message: bytes | bytearray, timeout: float | None = None) -> bytes: ...
+    def request(
+        self,
+        message: bytes | bytearray,
+        timeout: float | None = None,
+        *,
+        key: bytes | str | None = None,
+    ) -> bytes: ...
     def wait(self, pending: PendingAnswer, timeout: float | None = None) -> bytes: ...
     def query(self, query: bytes | bytearray, timeout: float | None = None) -> bytes: ...
-    def send(self, message: bytes | bytearray, timeout: float | None = None) -> int: ...
+    def send(
+        self,
+        message: bytes | bytearray,
+        timeout: float | None = None,
+        *,
+        key: bytes | str | None = None,
+    ) -> int: ...
     def receive(self, timeout: float | None = None) -> Received | None: ...
+    def key_wait(self) -> float: ...
+    def subscribe(
+        self,
+        topics: Sequence[str] | None = None,
+        *,
+        after: int | str | None = None,
+        multicast: str | None = None,
+    ) -> Subscription: ...
     def acknowledge(self, number: int) -> None: ...
     def abort(self) -> None: ...
     def close(self, timeout: float | None = None) -> None: ...
@@ -45,7 +91,11 @@ class Operations:
     def take_woken(self) -> list[int]: ...
     def connect(self, members: str, options: dict[str, Any]) -> Operation[Connection]: ...
     def request(
-        self, connection: Connection, message: bytes | bytearray, timeout: float | None
+        self,
+        connection: Connection,
+        message: bytes | bytearray,
+        timeout: float | None,
+        key: bytes | str | None,
     ) -> Operation[bytes]: ...
     def wait(
         self, connection: Connection, pending: PendingAnswer, timeout: float | None
@@ -54,11 +104,26 @@ class Operations:
         self, connection: Connection, query: bytes | bytearray, timeout: float | None
     ) -> Operation[bytes]: ...
     def send(
-        self, connection: Connection, message: bytes | bytearray, timeout: float | None
+        self,
+        connection: Connection,
+        message: bytes | bytearray,
+        timeout: float | None,
+        key: bytes | str | None,
     ) -> Operation[int]: ...
     def receive(
         self, connection: Connection, timeout: float | None
     ) -> Operation[Received | None]: ...
+    def key_wait(self, connection: Connection) -> Operation[float]: ...
+    def subscribe(
+        self,
+        connection: Connection,
+        topics: Sequence[str] | None,
+        after: int | str | None,
+        multicast: str | None,
+    ) -> Operation[Subscription]: ...
+    def read(
+        self, connection: Connection, subscription: Subscription, timeout: float | None
+    ) -> Operation[list[TopicEvent]]: ...
     def flush(self, connection: Connection, timeout: float | None) -> Operation[None]: ...
 
 def feed_query(place: str) -> bytes: ...

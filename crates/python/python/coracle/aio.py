@@ -14,10 +14,13 @@ from ._errors import Error
 from ._waiter import Waiter
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from . import _native
+    from ._feed import TopicEvent
     from ._received import Received
 
-__all__ = ["Connection", "connect"]
+__all__ = ["Connection", "Subscription", "connect"]
 
 
 async def connect(members: str, **options: Any) -> Connection:
@@ -43,9 +46,15 @@ class Connection:
         self._waiter = waiter
         self._begin = waiter.operations
 
-    async def request(self, message: bytes | bytearray, timeout: float | None = None) -> bytes:
+    async def request(
+        self,
+        message: bytes | bytearray,
+        timeout: float | None = None,
+        *,
+        key: bytes | str | None = None,
+    ) -> bytes:
         """Sends a message, and returns its answer. If cancelled, it is executed once or never."""
-        operation = self._begin.request(self._native, message, timeout)
+        operation = self._begin.request(self._native, message, timeout, key)
         return await self._waiter.run(operation, self._native)
 
     async def wait(self, pending: _native.PendingAnswer, timeout: float | None = None) -> bytes:
@@ -57,15 +66,36 @@ class Connection:
         """Reads the service's state. A query adds nothing to the log, so it is safe to repeat."""
         return await self._waiter.run(self._begin.query(self._native, query, timeout), self._native)
 
-    async def send(self, message: bytes | bytearray, timeout: float | None = None) -> int:
+    async def send(
+        self,
+        message: bytes | bytearray,
+        timeout: float | None = None,
+        *,
+        key: bytes | str | None = None,
+    ) -> int:
         """Sends a message, and returns its number. If cancelled, nothing was sent."""
-        operation = self._begin.send(self._native, message, timeout)
+        operation = self._begin.send(self._native, message, timeout, key)
         return await self._waiter.run(operation, self._native, only_in_task=True)
 
     async def receive(self, timeout: float | None = None) -> Received | None:
         """Returns what arrives next, or None after `timeout`. If cancelled, nothing is lost."""
         operation = self._begin.receive(self._native, timeout)
         return await self._waiter.run(operation, self._native, only_in_task=True)
+
+    async def key_wait(self) -> float:
+        """See `coracle.Connection.key_wait`."""
+        return await self._waiter.run(self._begin.key_wait(self._native), self._native)
+
+    async def subscribe(
+        self,
+        topics: Sequence[str] | None = None,
+        *,
+        after: int | str | None = None,
+        multicast: str | None = None,
+    ) -> Subscription:
+        """See `coracle.Connection.subscribe`."""
+        operation = self._begin.subscribe(self._native, topics, after, multicast)
+        return Subscription(self, await self._waiter.run(operation, self._native))
 
     def acknowledge(self, number: int) -> None:
         """Acknowledges all reports up to the one with this number."""
@@ -121,3 +151,26 @@ class Connection:
         # The loop keeps the waiter, and so its socket.
         with contextlib.suppress(RuntimeError):
             self._waiter.release()
+
+
+class Subscription:
+    """Returns each event of its topics once and in order. One task at a time may read it."""
+
+    def __init__(self, connection: Connection, native: _native.Subscription) -> None:
+        """Use `Connection.subscribe` instead."""
+        self._connection, self._native = connection, native
+
+    async def read(self, timeout: float | None = None) -> list[TopicEvent]:
+        """Returns the next events, or none after `timeout`. If cancelled, nothing is lost."""
+        waiter, connection = self._connection._waiter, self._connection._native
+        operation = waiter.operations.read(connection, self._native, timeout)
+        return await waiter.run(operation, connection, only_in_task=True)
+
+    @property
+    def place(self) -> str:
+        """See `coracle.Subscription.place`."""
+        return self._native.place
+
+    def close(self) -> None:
+        """Ends the subscription, as dropping it does."""
+        self._native.close()

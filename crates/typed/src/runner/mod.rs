@@ -334,7 +334,8 @@ impl Runner {
             let wait = key_wait(&self.answers, query.principal());
             answer.extend(wait.as_millis().to_string().bytes());
         } else if query.message() == crate::codec::DESCRIBE_TYPES {
-            answer.extend(service.types(self.options.event_codec).bytes());
+            let types = service.types(self.options.event_codec, self.options.report_codec);
+            answer.extend(types.bytes());
         } else if let Some(text) = service.explanation(query.message(), head.is_activated()) {
             answer.extend(text.bytes());
         } else if let Err(it) = service.on_query(query, decoding, answer) {

@@ -107,7 +107,7 @@ pub(crate) trait Rules: Any + Send {
     /// The answer to a query that asks why a request is invalid; `None` for any other query.
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String>;
     /// The answer to [`DESCRIBE_TYPES`](crate::DESCRIBE_TYPES).
-    fn types(&self, event_codec: Codec) -> String;
+    fn types(&self, event_codec: Codec, report_codec: Codec) -> String;
     /// `None` if the service does not implement `may_receive`.
     fn admits(&self, principal: &str, recipient: i64) -> Option<bool>;
     fn shows_feed(&self, principal: &str) -> bool;
@@ -201,7 +201,7 @@ impl<S: Service> Rules for S {
         Some(text.unwrap_or_default())
     }
 
-    fn types(&self, event_codec: Codec) -> String {
+    fn types(&self, event_codec: Codec, report_codec: Codec) -> String {
         let types = &mut Types::default();
         let messages = [
             S::Command::json_schema_of_type(types),
@@ -210,7 +210,8 @@ impl<S: Service> Rules for S {
             QueryAnswerOf::<S>::json_schema_of_type(types),
         ];
         let event = if event_codec == Codec::Json { S::json_schema_of_events(types) } else { None };
-        describe_types(messages, event, types)
+        let report = (report_codec == Codec::Json).then(|| S::json_schema_of_reports(types));
+        describe_types(messages, [event, report.flatten()], types)
     }
 
     fn admits(&self, principal: &str, recipient: i64) -> Option<bool> {
@@ -368,7 +369,7 @@ fn execute<S: Service>(service: &mut S, scope: Scope<'_>, command: S::Command) -
 
 fn describe_types(
     [command, query, answer, query_answer]: [Schema; 4],
-    event: Option<Schema>,
+    [event, report]: [Option<Schema>; 2],
     types: &Types,
 ) -> String {
     let all = json!({
@@ -377,6 +378,7 @@ fn describe_types(
         "answer": answer,
         "query_answer": query_answer,
         "event": event,
+        "report": report,
         "schemas": types.schemas,
     });
     all.to_string()

@@ -51,6 +51,12 @@ pub trait State: Default + Send + 'static {
     fn json_schema_of_events(_: &mut Types) -> Option<Schema> {
         None
     }
+
+    /// The same for [`Reports`](crate::Reports).
+    #[doc(hidden)]
+    fn json_schema_of_reports(_: &mut Types) -> Option<Schema> {
+        None
+    }
 }
 
 /// A field of a state. Only the derive macro makes one.

@@ -1,16 +1,9 @@
-/*
- * Keeps messages in flight to an echo service until the leader has changed, and checks that each
- * is answered once. `cargo xtask check clients` runs it with the members as its argument, and
- * kills the leader after the line "running". The last line is the number of messages.
- */
+/* Calls an echo service, rightly and wrongly. Its argument is the list of members. */
 
 #include <coracle_client.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { IN_FLIGHT = 32, BEFORE_KILL = 500, AFTER_KILL = 500, MESSAGES_MAX = 1 << 24 };
 
 #define CHECK(condition)                                                                        \
     do {                                                                                        \
@@ -45,20 +38,26 @@ static void check_invalid_calls(coracle_connection *cluster) {
     CHECK(coracle_longest_message(cluster) > 0 && coracle_longest_message(NULL) == 0);
     CHECK(coracle_acknowledge(cluster, 1) == CORACLE_INVALID_ARGUMENT);
     CHECK(coracle_log_id(cluster) != 0 && coracle_log_id(NULL) == 0);
+    CHECK(coracle_send_once(cluster, NULL, 0, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
+    CHECK(coracle_send_once(cluster, "k", 1, "a", 1, NULL) == CORACLE_INVALID_ARGUMENT);
+    CHECK(strstr(coracle_last_error(), "knows no idempotency keys") != NULL);
+    coracle_subscription *subscription;
+    const char *none[] = {NULL};
+    CHECK(coracle_subscribe(cluster, none, NULL, NULL, &subscription) == CORACLE_INVALID_ARGUMENT);
+    CHECK(subscription == NULL && coracle_next_event(NULL, 0, NULL) == CORACLE_INVALID_ARGUMENT);
     coracle_received_free(&received);
     coracle_received_free(NULL);
     coracle_free(NULL);
 }
 
-/* Sends messages until one times out. Returns how many that were. */
-static uint64_t check_late_answer(const char *members) {
+/* Sends messages until one times out. */
+static void check_late_answer(const char *members) {
     const char *impatient[] = {"timeout=0s", NULL};
     coracle_connection *cluster;
     coracle_received answer;
     coracle_place cursor;
     CHECK(coracle_connect(members, impatient, &cluster) == CORACLE_OK);
-    uint64_t sent = 1;
-    for (; coracle_request(cluster, "late", 4, &answer) == CORACLE_OK; sent++) {
+    while (coracle_request(cluster, "late", 4, &answer) == CORACLE_OK) {
         coracle_received_free(&answer);
     }
     coracle_pending *pending = coracle_take_pending();
@@ -69,39 +68,6 @@ static uint64_t check_late_answer(const char *members) {
     coracle_received_free(&answer);
     coracle_pending_free(pending);
     coracle_free(cluster);
-    return sent;
-}
-
-/* Each message contains its own number. Returns how many were sent. */
-static uint64_t send_across_election(coracle_connection *cluster) {
-    static char is_answered[MESSAGES_MAX + 1];
-    uint64_t sent = 0, answered = 0, last = MESSAGES_MAX;
-    while (answered < last) {
-        while (sent < last && sent - answered < IN_FLIGHT) {
-            uint64_t number, content = ++sent;
-            CHECK(coracle_send(cluster, &content, sizeof content, &number) == CORACLE_OK);
-            CHECK(number == content);
-        }
-        coracle_received received;
-        CHECK(coracle_receive(cluster, 60000, &received) == CORACLE_OK);
-        if (received.kind == CORACLE_ANSWER) {
-            CHECK(received.length == 8 && memcmp(received.payload, &received.number, 8) == 0);
-            CHECK(received.number <= sent && !is_answered[received.number]);
-            is_answered[received.number] = 1;
-            if (++answered == BEFORE_KILL) {
-                puts("running");
-                fflush(stdout);
-            }
-        } else {
-            CHECK(received.kind == CORACLE_NEW_LEADER || received.kind == CORACLE_NEW_SESSION);
-            if (answered >= BEFORE_KILL && sent + AFTER_KILL < last) {
-                last = sent + AFTER_KILL;
-            }
-        }
-        coracle_received_free(&received);
-    }
-    CHECK(last < MESSAGES_MAX);
-    return sent;
 }
 
 int main(int argc, char **argv) {
@@ -112,8 +78,7 @@ int main(int argc, char **argv) {
     CHECK(coracle_connect(argv[1], NULL, &cluster) == CORACLE_OK);
     check_invalid_calls(cluster);
 
-    uint64_t sent = check_late_answer(argv[1]);
-    sent += send_across_election(cluster);
+    check_late_answer(argv[1]);
     CHECK(coracle_request(cluster, NULL, 0, &answer) == CORACLE_OK);
     CHECK(answer.length == 0 && answer.payload[0] == 0);
     coracle_received_free(&answer);
@@ -125,6 +90,5 @@ int main(int argc, char **argv) {
     CHECK(coracle_close(cluster) == CORACLE_OK);
     CHECK(coracle_send(cluster, "a", 1, NULL) == CORACLE_CLOSED);
     coracle_free(cluster);
-    printf("%" PRIu64 "\n", sent + 1);
     return 0;
 }

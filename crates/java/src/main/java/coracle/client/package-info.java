@@ -1,0 +1,2 @@
+/** A client of a Coracle cluster. Begin with {@link coracle.client.Connection#connect}. */
+package coracle.client;

@@ -1,0 +1,5 @@
+cmake_minimum_required(VERSION 4.4)
+project(hello CXX)
+find_package(coracle_client REQUIRED)
+add_executable(hello hello.cpp)
+target_link_libraries(hello PRIVATE coracle::client)
