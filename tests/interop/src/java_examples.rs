@@ -1,4 +1,4 @@
-//! Compiles the examples of docs/clients/aeron-java.md, and runs them with processes of `coracle node`.
+//! Compiles the examples of docs/clients/aeron-java.md, and runs them with `coracle node`.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};

@@ -41,7 +41,9 @@ impl From<jni::errors::Error> for Failure {
 
 /// Exports functions as the static methods of `coracle.client.Native`.
 macro_rules! natives {
-    ($(fn $name:ident($env:ident $(, $argument:ident: $type:ty)*) -> $result:ty $body:block)*) => {$(
+    ($(
+        fn $name:ident($env:ident $(, $argument:ident: $type:ty)*) -> $result:ty $body:block
+    )*) => {$(
         // The linker needs the name that JNI prescribes.
         #[allow(unsafe_code, non_snake_case)]
         #[unsafe(export_name = concat!("Java_coracle_client_Native_", stringify!($name)))]

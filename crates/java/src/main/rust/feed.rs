@@ -25,7 +25,9 @@ natives! {
         Ok(SUBSCRIPTIONS.add(Mutex::new(subscription)))
     }
 
-    fn nextEvents(env, subscription: i64, array: JByteArray<'a>, timeout_ns: i64) -> JByteArray<'a> {
+    fn nextEvents(
+        env, subscription: i64, array: JByteArray<'a>, timeout_ns: i64
+    ) -> JByteArray<'a> {
         let (shared, mut batch) = (SUBSCRIPTIONS.get(subscription)?, Batch::new());
         let mut subscription = lock(&shared);
         subscription.next(to_span(timeout_ns))?.iter().for_each(|it| batch.add_event(it));

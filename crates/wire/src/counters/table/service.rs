@@ -27,7 +27,7 @@ crate::counters! {
     /// Commands and timers of a typed service that have panicked here, and were undone.
     FAILED_HANDLERS = 946, "Service failed handler count" => "service_failed_handlers_total";
     /// Sessions of plain clients that this leader has closed, because a message did not reach them.
-    CLOSED_SESSIONS = 878, "Service closed plain session count"
+    CLOSED_SESSIONS = 849, "Service closed plain session count"
         => "service_closed_plain_sessions_total";
     /// Timers that have failed, and wait to be set again.
     FAILED_TIMERS = 947, "Service failed timers" => "service_failed_timers";
