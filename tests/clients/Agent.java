@@ -77,6 +77,10 @@ final class Agent implements Listener {
             case "pipeline" -> pipeline(Long.parseLong(words[1]));
             case "round-trips" -> roundTrips(Integer.parseInt(words[1]));
             case "misuse" -> misuse();
+            case "panic" -> {
+                panic();
+                yield "ok";
+            }
             case "close" -> {
                 cluster.close();
                 yield "ok";
@@ -219,6 +223,7 @@ final class Agent implements Listener {
         // Closing completes the futures first.
         cluster.requestAsync(SMALL).cancel(true);
         Subscription all = cluster.subscribe("newest");
+        check(all.filledCount() == 0);
         List<CompletableFuture<byte[]>> futures = new ArrayList<>();
         for (int index = 0; index < 10_000; index++) {
             futures.add(cluster.requestOnceAsync(bytes("k" + index), SMALL));
@@ -234,6 +239,9 @@ final class Agent implements Listener {
         expect(CoracleException.Closed.class, () -> all.poll(it -> check(false), PATIENCE));
         return "ok";
     }
+
+    /** Only a debug build of the library has this. */
+    private static native void panic();
 
     private static void expect(Class<? extends RuntimeException> type, Runnable call) {
         try {

@@ -81,7 +81,8 @@ private:
                 std::make_unique<coracle::Subscription>(cluster->subscribe({"added"}, words[1]));
         } else if (name == "event") {
             const coracle::Event event = expect(events->next(patience));
-            return std::format("{} {} {}", first(event.payload), event.topic, events->place());
+            const auto topic = events->filled_count() == 0 ? event.topic : "filled";
+            return std::format("{} {} {}", first(event.payload), topic, events->place());
         } else if (name == "copy") {
             int rows = 0;
             const std::string place = cluster->copy({words[1]}, [&](std::string_view) { rows++; });

@@ -31,6 +31,12 @@ LANGUAGES = ["rust", "cpp", "java", "python"]
 BUILT = ROOT / "target/clients"
 JAR = ROOT / "target/java-client/coracle-client-0.1.0.jar"
 JAVA = Path(os.environ["JAVA_17"]) / "java"
+# What a program of Aeron needs.
+AERON = {
+    "CLASSPATH": f"{os.environ['JAR_OF_AERON']}:{BUILT}",
+    "JDK_JAVA_OPTIONS": "--add-opens java.base/jdk.internal.misc=ALL-UNNAMED"
+    " --add-opens java.base/java.util.zip=ALL-UNNAMED",
+}
 
 
 def command_of(language: str, is_checked: bool) -> list[str | Path]:
@@ -40,6 +46,7 @@ def command_of(language: str, is_checked: bool) -> list[str | Path]:
         "cpp": [BUILT / ("agent-checked" if is_checked else "agent")],
         "java": [*java, "-cp", f"{JAR}:{BUILT}", "coracle.client.Agent"],
         "python": [sys.executable, Path(__file__).with_name("agent.py")],
+        "aeron": ["env", *map("=".join, AERON.items()), JAVA, "AeronAgent"],
     }
     return commands[language]
 

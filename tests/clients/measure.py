@@ -33,7 +33,7 @@ def measure(agent: Agent) -> tuple[float, float, float]:
 def main() -> None:
     with tempfile.TemporaryDirectory() as path, closing(Lab(Path(path))) as lab:
         lab.cluster("tally")
-        agents = {it: Agent(it, is_checked=False) for it in LANGUAGES}
+        agents = {it: Agent(it, is_checked=False) for it in [*LANGUAGES, "aeron"]}
         # The first round warms up.
         rounds = [{it: measure(agents[it]) for it in agents} for _ in range(1 + ROUNDS)][1:]
         print("| client | commands a second | CPU time for each | median round trip |")

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from agents import BUILT, JAR, JAVA, Agent
 from lab import BIN, MEMBERS, ROOT, Lab, http, run
 from test_scenarios import FILES
@@ -36,6 +37,7 @@ def test_asyncio_has_keys_and_subscriptions(lab: Lab) -> None:
             [event] = await events.read()
             assert (event.payload, event.place) == (b'{"amount":4}', events.place)
             assert await cluster.key_wait() == 0
+            assert events.filled_count == 0
 
     lab.cluster("tally", FILES)
     asyncio.run(call())
@@ -49,6 +51,23 @@ def test_java_survives_misuse_and_polls_without_garbage(
     assert [agent.connect(), agent("pipeline 1000").isdigit()] == ["ok", True]
     assert int(agent("pipeline 100000")) < 100_000
     assert [agent.connect("recipient=1"), agent("misuse")] == ["ok", "ok"]
+
+
+@pytest.mark.skipif(BIN.name != "debug", reason="only a debug build panics on request")
+def test_a_panic_in_java_is_an_exception(lab: Lab, start: Callable[[str], Agent]) -> None:
+    lab.cluster("tally", FILES)
+    agent = start("java")
+    assert [agent.connect(), agent("panic"), agent("add - 1")] == ["ok", "Failed", "1"]
+
+
+def test_the_own_codec_is_chosen_by_an_option(lab: Lab) -> None:
+    lab.cluster("tally", FILES)
+    five = (5).to_bytes(4, "little")
+    with coracle.connect(MEMBERS, own_codec=True) as own, coracle.connect(MEMBERS) as usual:
+        answers = [own.request(five, key="k"), own.request(five, key="k"), own.request(five)]
+        assert [int.from_bytes(it, "little") for it in answers] == [5, 5, 10]
+        assert [own.request(b'{"amount":1}'), usual.request(five)] == [b"error: invalid"] * 2
+        assert own.query(b"null") == b'{"count":2,"sum":10}'
 
 
 def test_a_maven_project_needs_only_the_jar_and_generates_its_types(lab: Lab) -> None:

@@ -74,6 +74,7 @@ pub(crate) fn root() -> PathBuf {
 pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     let mut files = Vec::new();
     collect(root, "", &mut files)?;
+    files.retain(|it| !it.path.starts_with(GENERATED));
     files.sort_by(|left, right| left.path.cmp(&right.path));
     let mut problems: Vec<Problem> = files.iter().flat_map(sources::check).collect();
     problems.extend(files.iter().flat_map(folders::check));
@@ -87,6 +88,9 @@ pub(crate) fn check(root: &Path) -> Result<Vec<Problem>, TidyError> {
     problems.sort();
     Ok(problems)
 }
+
+/// Nobody edits these sources.
+const GENERATED: &str = "crates/exchange-sbe/src/";
 
 /// Endings of the names of the files that are checked.
 const ENDINGS: [&str; 18] = [

@@ -200,6 +200,9 @@ int coracle_next_event(coracle_subscription *subscription, int64_t timeout_ms,
 /* Writes the place after all returned events. It also moves past those of other topics. */
 int coracle_subscription_place(coracle_subscription *subscription, coracle_place *place);
 
+/* Writes how many events were read from the feed, because multicast has not delivered them. */
+int coracle_subscription_filled_count(coracle_subscription *subscription, uint64_t *count);
+
 /* Ends a subscription, before or after its connection. */
 void coracle_subscription_free(coracle_subscription *subscription);
 

@@ -114,6 +114,12 @@ public:
         return place.text;
     }
 
+    [[nodiscard]] std::uint64_t filled_count() const {
+        std::uint64_t count = 0;
+        detail::check(coracle_subscription_filled_count(handle_.get(), &count));
+        return count;
+    }
+
 private:
     friend class Connection;
     explicit Subscription(coracle_subscription *handle)

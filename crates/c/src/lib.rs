@@ -27,8 +27,8 @@ pub use pending::{CPending, coracle_pending_free, coracle_take_pending, coracle_
 pub use received::CReceived;
 use result::{NOTHING, OK, catch_errors};
 pub use subscription::{
-    CSubscription, coracle_next_event, coracle_subscribe, coracle_subscription_free,
-    coracle_subscription_place,
+    CSubscription, coracle_next_event, coracle_subscribe, coracle_subscription_filled_count,
+    coracle_subscription_free, coracle_subscription_place,
 };
 
 /// A pointer through which a function returns a value. The memory need not be initialised.

@@ -66,6 +66,19 @@ pub extern "C" fn coracle_next_event(
     })
 }
 
+/// Writes how many events were read from the feed, because multicast has not delivered them.
+#[unsafe(no_mangle)]
+pub extern "C" fn coracle_subscription_filled_count(
+    subscription: Option<&mut CSubscription>,
+    count: Out<'_, u64>,
+) -> c_int {
+    catch_errors(|| {
+        let filled = required(subscription, "subscription")?.source.get()?.filled_count();
+        required(count, "count")?.write(filled);
+        Ok(OK)
+    })
+}
+
 /// Writes the place after all events that the caller has got.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_subscription_place(

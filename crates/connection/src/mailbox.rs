@@ -17,6 +17,7 @@ use std::task::Waker;
 use cluster_client::LogIdentity;
 use cluster_client::reports::ReportCursor;
 use runtime::{Nanos, Work};
+use wire::numbered::envelope::{Envelope, OWN_CODEC};
 
 use super::calls::{CallId, Calls, Payload};
 use super::inbox::Inbox;
@@ -73,6 +74,8 @@ struct State {
     ended: Option<ConnectionError>,
     /// Accepted messages that the worker has not taken yet.
     outgoing: MessageQueue,
+    /// What precedes the payload of each; empty for the usual codecs.
+    codec_mark: &'static [u8],
     /// Whether the next accepted message has to wake the worker.
     is_worker_asleep: bool,
     /// The same for any call, because a caller has left the turn to nobody.
@@ -105,6 +108,7 @@ impl Mailbox {
             log_identity: None,
             ended: None,
             outgoing: MessageQueue::default(),
+            codec_mark: if options.has_own_codec && options.is_numbered { OWN_CODEC } else { &[] },
             is_worker_asleep: false,
             is_turn_vacant: false,
             handed_over: Default::default(),
@@ -311,7 +315,7 @@ impl State {
             WorkerEvent::Status(_) => {}
             WorkerEvent::LogIdentity(identity) => self.log_identity = Some(identity),
             WorkerEvent::Open { longest_message } => {
-                self.longest_message = Some(longest_message);
+                self.longest_message = Some(longest_message.saturating_sub(self.codec_mark.len()));
                 self.wake_all();
             }
             WorkerEvent::Answer(number, payload) => self.on_answer(number, payload, now),
@@ -414,7 +418,13 @@ impl State {
             }
             self.used_slots += 1;
         }
-        self.outgoing.push_back(message);
+        if self.codec_mark.is_empty() {
+            self.outgoing.push_back(message);
+        } else {
+            let payload = Envelope::open(message).payload;
+            let key = &message[..message.len() - payload.len()];
+            self.outgoing.push_parts([key, self.codec_mark, payload]);
+        }
         self.unfinished_messages += 1;
         self.last_number += 1;
         Some(Ok(self.last_number))

@@ -28,8 +28,13 @@ impl MessageQueue {
     }
 
     pub(crate) fn push_back(&mut self, message: &[u8]) {
-        self.bytes.extend_from_slice(message);
-        self.lengths.push_back(message.len());
+        self.push_parts([message]);
+    }
+
+    /// Adds one message that consists of these parts.
+    pub(crate) fn push_parts<const N: usize>(&mut self, parts: [&[u8]; N]) {
+        parts.iter().for_each(|it| self.bytes.extend_from_slice(it));
+        self.lengths.push_back(parts.iter().map(|it| it.len()).sum());
     }
 
     pub(crate) fn pop_front(&mut self) {

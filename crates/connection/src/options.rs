@@ -36,6 +36,7 @@ pub enum DriverChoice {
 pub struct ConnectOptions {
     pub(crate) is_numbered: bool,
     pub(crate) is_read_only: bool,
+    pub(crate) has_own_codec: bool,
     pub(crate) secret: Secret,
     pub(crate) key_file: Option<PathBuf>,
     pub(crate) encryption: Option<Encryption>,
@@ -66,6 +67,7 @@ impl ConnectOptions {
         Self {
             is_numbered: true,
             is_read_only: false,
+            has_own_codec: false,
             secret: Secret::default(),
             key_file: None,
             encryption: None,
@@ -98,6 +100,12 @@ impl ConnectOptions {
     /// leader to connect, so it can also read the feed of a standby.
     pub fn read_only(self, is_read_only: bool) -> Self {
         Self { is_read_only, ..self }
+    }
+
+    /// With true, commands and answers are in the own codec of a typed service, such as SBE
+    /// (docs/services/plain-messages.md). Queries and refusals stay as they are.
+    pub fn own_codec(self, has_own_codec: bool) -> Self {
+        Self { has_own_codec, ..self }
     }
 
     /// This client's file of `coracle keys issue`; by default the one that the variable
@@ -203,8 +211,8 @@ impl ConnectOptions {
     pub fn set(self, option: &str, text: &str) -> Result<Self, ConnectionError> {
         let rule = "unknown option, expected numbered, secret, secret_file, key_file, encryption, \
                     connect_timeout, timeout, disconnect_after, window, base_port, local_address, \
-                    term_length, driver, name, recipient, reports_after, auto_acknowledge or \
-                    read_only";
+                    term_length, driver, name, recipient, reports_after, auto_acknowledge, \
+                    read_only or own_codec";
         let options = self.parse_option(option, text).map_err(|it| invalid(option, text, &it))?;
         // A misspelled option may have the secret as its value.
         options.ok_or_else(|| invalid(option, "...", rule))
@@ -215,6 +223,7 @@ impl ConnectOptions {
         Ok(Some(match option {
             "numbered" => self.numbered(Setting::parse(text)?),
             "read_only" => self.read_only(Setting::parse(text)?),
+            "own_codec" => self.own_codec(Setting::parse(text)?),
             "secret" => self.secret(text),
             "secret_file" => self.secret_file(text),
             "key_file" => self.key_file(text),

@@ -105,6 +105,12 @@ fn state(input: DeriveInput) -> Result<TokenStream> {
                 use ::coracle::typed::derived::Fallback as _;
                 <::coracle::typed::derived::Any<Self>>::check_report(report, dropped)
             }
+            fn text_of_own_event(
+                payload: &[::core::primitive::u8],
+            ) -> ::core::option::Option<::std::string::String> {
+                use ::coracle::typed::derived::Fallback as _;
+                <::coracle::typed::derived::Any<Self>>::own_event_text(payload)
+            }
             #(#schemas)*
         }
     })

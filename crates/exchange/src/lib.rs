@@ -3,22 +3,25 @@
 //!
 //! It matches by price and time. Each instrument has a public topic for its market data, and each
 //! firm a private one for its fills. The orders of a connection are cancelled when that ends.
+//! It also serves the clients of the same exchange in Java, and can take its place.
 
 #![forbid(unsafe_code)]
 
 mod depth;
 mod messages;
+mod sbe;
 #[cfg(test)]
 mod tests;
 
 use coracle::typed::{
-    ConnectionId, Context, Data, Disconnect, Disconnects, Events, Index, IndexedTable,
-    OnDisconnect, QueryContext, Rows, Service, State, WithAnswer,
+    ConnectionId, Context, Data, Disconnect, Disconnects, Events, Import, Index, IndexedTable,
+    OnDisconnect, PlainMessages, QueryContext, Rows, Service, State, WithAnswer,
 };
 use serde::{Deserialize, Serialize};
 
 pub use depth::Depth;
 pub use messages::{Answer, Command, Event, Order, Quote, Rejection, Side, Summary, Totals};
+pub use sbe::Fill;
 
 /// The state of the exchange.
 #[derive(Default, State)]
@@ -53,6 +56,8 @@ impl Service for Exchange {
     type Command = Command;
     type Query = WithAnswer<(), Summary>;
     type Answer = Answer;
+    const PLAIN_MESSAGES: Option<PlainMessages<Self>> = Some(PlainMessages::new());
+    const IMPORT: Option<Import<Self>> = Some(sbe::import);
 
     fn execute(&mut self, context: &mut Context<'_, Self>, command: Command) -> Answer {
         self.totals.commands += 1;
@@ -127,7 +132,7 @@ impl Exchange {
         while order.amount > 0
             && let Some((key, maker)) = self.best_match(&order)
         {
-            order.amount -= self.trade(context, (key, maker), &order);
+            order.amount -= self.trade(context, (key, maker), (connection, order));
             trades += 1;
         }
         if order.amount > 0 {
@@ -150,7 +155,7 @@ impl Exchange {
         &mut self,
         context: &mut Context<'_, Self>,
         (key, Resting { number, order: maker }): ((ConnectionId, u64), Resting),
-        taker: &Order,
+        (connection, taker): (ConnectionId, Order),
     ) -> i64 {
         let (price, amount, time) =
             (maker.price, maker.amount.min(taker.amount), context.timestamp());
@@ -161,7 +166,8 @@ impl Exchange {
         self.totals.trades += 1;
         self.totals.volume = self.totals.volume.saturating_add(amount);
         publish(context, &maker, &Event::Traded { number, price, amount, time });
-        for Order { id, firm, .. } in [maker, *taker] {
+        for (connection, Order { id, firm, .. }) in [(key.0, maker), (connection, taker)] {
+            context.send(connection, &Fill { firm, id, price, amount, time });
             let (fill, reader) = (Event::Fill { id, price, amount, time }, principal_of(firm));
             context
                 .topic(format_args!("firm/{firm}"))

@@ -65,3 +65,24 @@ fn market_data_shows_the_book_under_faults_and_disconnects() {
         .seeds(2)
         .run();
 }
+
+/// An SBE message of schema 7, written without the generated codecs.
+fn message(template: u16, numbers: &[i64], rest: &[u8]) -> Vec<u8> {
+    let header = [(numbers.len() * 8 + rest.len()) as u16, template, 7, 0].map(u16::to_le_bytes);
+    let numbers = numbers.iter().flat_map(|it| it.to_le_bytes());
+    header.into_iter().flatten().chain(numbers).chain(rest.iter().copied()).collect()
+}
+
+#[test]
+fn a_client_of_aeron_gets_its_fills_and_answers_in_sbe() {
+    let mut exchange = TestService::<Exchange>::default();
+    let client = exchange.connect_plain();
+    let sell = message(1, &[5, 100, 30], &[9, 0, 0, 0, 1, 0, 1]);
+    for bytes in [&sell[..], &sell[..sell.len() - 1], &message(2, &[5, 100, 30], &[0; 7])] {
+        exchange.send_plain(client, bytes);
+    }
+    exchange.execute(&place(1, 1, Side::Buy, 101));
+    let (rests, refused) = (message(2, &[30, 0, 0], &[]), message(2, &[-1, 0, 0], &[]));
+    let fill = message(3, &[5, 100, 10, 0, 0], &[9, 0, 0, 0, 3]);
+    assert_eq!(exchange.received_plain(client), [rests, refused.clone(), refused, fill]);
+}

@@ -20,6 +20,7 @@ pub(crate) fn to_options(arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Conn
             "numbered" => options.numbered(value.extract()?),
             "auto_acknowledge" => options.auto_acknowledge(value.extract()?),
             "read_only" => options.read_only(value.extract()?),
+            "own_codec" => options.own_codec(value.extract()?),
             "connect_timeout" => options.connect_timeout(to_duration(&name, value.extract()?)?),
             "timeout" => options.timeout(to_duration(&name, value.extract()?)?),
             "disconnect_after" => options.disconnect_after(to_duration(&name, value.extract()?)?),

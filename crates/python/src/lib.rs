@@ -33,7 +33,7 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// Options: numbered, secret, secret_file, connect_timeout, timeout, disconnect_after, window,
 /// base_port, local_address, term_length, driver, name, recipient, reports_after, auto_acknowledge,
-/// read_only. Times are in seconds.
+/// read_only, own_codec. Times are in seconds.
 #[pyfunction]
 #[pyo3(signature = (members, **options))]
 fn connect(

@@ -33,6 +33,12 @@ impl Subscription {
         source(&mut lock(&self.0)).map(|it| it.place().to_string()).map_err(to_exception)
     }
 
+    /// How many events multicast has not delivered, so that they were read from the feed.
+    #[getter]
+    fn filled_count(&self) -> PyResult<u64> {
+        source(&mut lock(&self.0)).map(|it| it.filled_count()).map_err(to_exception)
+    }
+
     /// Ends the subscription, as dropping it does.
     fn close(&self) {
         drop(lock(&self.0).take());

@@ -62,7 +62,11 @@ impl<T: Clone> Any<T> {
 #[allow(missing_docs)]
 impl<T: Events> Any<T> {
     pub fn event_schema(types: &mut Types) -> Option<Schema> {
-        Some(T::Event::json_schema_of_type(types))
+        T::CODEC.is_none().then(|| T::Event::json_schema_of_type(types))
+    }
+
+    pub fn own_event_text(payload: &[u8]) -> Option<String> {
+        (T::CODEC?.decode)(payload).map(|it| crate::codec::text(&it))
     }
 }
 
@@ -105,6 +109,10 @@ pub trait Fallback<T> {
     }
 
     fn event_schema(_: &mut Types) -> Option<Schema> {
+        None
+    }
+
+    fn own_event_text(_: &[u8]) -> Option<String> {
         None
     }
 

@@ -27,16 +27,18 @@ pub use codec::{
 pub use context::connection::ConnectionId;
 pub use context::options::Options;
 pub use context::timestamp::Timestamp;
-pub use context::{Context, Events, OnTimer, QueryContext, Reports, try_random_bytes};
+pub use context::{
+    Context, EventCodec, Events, OnTimer, QueryContext, Reports, decode_event, try_random_bytes,
+};
 pub use data::Data;
 pub use data::digits::Digits;
 pub use runner::{Typed, outbox_of, running};
-pub use service::Service;
 pub use service::declared::has_disconnects;
 pub use service::plain::{PlainCodec, PlainEvents, PlainMessages};
 pub use service::question::{QueryAnswerOf, QueryOf, Question, WithAnswer};
 pub use service::topic::Topic;
 pub use service::versions::Previous;
+pub use service::{Import, Service};
 pub use state::connections::{Disconnect, DisconnectCause, Disconnects, OnDisconnect};
 pub use state::disk::{DiskIndexes, DiskKey, DiskLookup, DiskTable, KeyWriter};
 pub use state::indexed::{Conflict, Index, IndexedTable, Indexes, Lookup, Page};

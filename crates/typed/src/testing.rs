@@ -190,7 +190,7 @@ impl<S: Service> TestService<S> {
         self.cluster
             .events
             .drain(..)
-            .map(|event| decoded(PrivateEvent::payload_of(&event)))
+            .map(|event| decoded_event::<S>(PrivateEvent::payload_of(&event)))
             .collect()
     }
 
@@ -325,7 +325,15 @@ pub fn events_for<'a, S: Service + Events>(
     let reader = if sees_all { Reader::All } else { Reader::Named(principal.into()) };
     let is_admitted = S::ADMITS_USERS || !is_user(principal.as_bytes());
     let events = events.into_iter().filter(|_| is_admitted && state.may_read_feed(principal));
-    events.filter_map(|event| reader.view(event, None)).map(|it| decoded(it[1])).collect()
+    events
+        .filter_map(|event| reader.view(event, None))
+        .map(|it| decoded_event::<S>(it[1]))
+        .collect()
+}
+
+fn decoded_event<S: Events>(bytes: &[u8]) -> S::Event {
+    crate::decode_event::<S>(bytes)
+        .unwrap_or_else(|cause| panic!("{}: {cause}", bytes.escape_ascii()))
 }
 
 fn decoded<T: Data>(bytes: &[u8]) -> T {

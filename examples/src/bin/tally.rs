@@ -1,8 +1,9 @@
 //! Adds up amounts. It has one of each thing that a client can use: a command, a query, a table to
-//! copy, a topic and reports.
+//! copy, a topic, reports, and a codec of its own.
 
 use coracle::typed::{
-    Codec, Context, Data, Events, Options, QueryContext, Reports, Service, State, Table,
+    Codec, Context, Data, Events, Options, PlainCodec, PlainMessages, QueryContext, Refusal,
+    Reports, Service, State, Table,
 };
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +41,7 @@ impl Service for Tally {
     type Command = Add;
     type Query = ();
     type Answer = Total;
+    const PLAIN_MESSAGES: Option<PlainMessages<Self>> = Some(PlainMessages::new());
 
     fn execute(
         &mut self,
@@ -76,6 +78,21 @@ impl Service for Tally {
         options.report_codec = Codec::Json;
         // Room for the receipts of a full window of commands.
         options.reports.window_bytes = 4 << 20;
+    }
+}
+
+/// A command is an amount, and its answer the sum.
+impl PlainCodec for Tally {
+    fn decode_command(message: &[u8]) -> Option<Add> {
+        Some(Add { amount: u32::from_le_bytes(message.try_into().ok()?), recipient: None })
+    }
+
+    fn encode_answer(total: &Total, _: &[u8], target: &mut Vec<u8>) {
+        target.extend(total.sum.to_le_bytes());
+    }
+
+    fn encode_refusal(_: Refusal, _: &[u8], target: &mut Vec<u8>) {
+        target.extend((-1_i64).to_le_bytes());
     }
 }
 

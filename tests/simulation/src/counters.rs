@@ -12,7 +12,7 @@ use wire::counters::CounterTypeId;
 ///
 /// # Errors
 /// The driver's `cnc.dat` does not exist or is not valid.
-pub(crate) fn open(ports: &Ports, directory: &str) -> Result<CountersReader, String> {
+pub fn open(ports: &Ports, directory: &str) -> Result<CountersReader, String> {
     let path = Path::new(directory).join(cnc::FILE_NAME);
     let mapping = ports.files.map(&path).map_err(|error| error.to_string())?;
     let whole = AtomicBuffer::new(mapping.region().clone());

@@ -12,7 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cluster;
-mod counters;
+pub mod counters;
 pub mod crash_images;
 pub mod damaged_files;
 mod totals;

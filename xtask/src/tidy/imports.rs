@@ -65,7 +65,7 @@ const PRODUCT: [&str; 21] = [
 ];
 
 /// The table in ARCHITECTURE.md, from the lowest layer up. A test compares the layers with it.
-const CRATES: [Crate; 40] = [
+const CRATES: [Crate; 41] = [
     Crate { name: "wire", layer: 0, imports: &[] },
     Crate { name: "memory", layer: 1, imports: &["wire"] },
     Crate { name: "runtime", layer: 2, imports: &["wire", "memory"] },
@@ -135,7 +135,8 @@ const CRATES: [Crate; 40] = [
         layer: 8,
         imports: &["wire", "memory", "runtime", "sim", "client", "driver", "archive"],
     },
-    Crate { name: "exchange", layer: 8, imports: &["coracle"] },
+    Crate { name: "exchange-sbe", layer: 8, imports: &[] },
+    Crate { name: "exchange", layer: 8, imports: &["coracle", "exchange-sbe"] },
     Crate { name: "simulation", layer: 8, imports: &SIMULATED },
     Crate { name: "model", layer: 8, imports: &["wire", "consensus"] },
     Crate { name: "interop", layer: 8, imports: &product_and::<22>(&["sim"]) },

@@ -10,19 +10,26 @@ import io.aeron.logbuffer.Header;
 import java.util.Arrays;
 import org.agrona.DirectBuffer;
 import org.agrona.collections.Long2ObjectHashMap;
+import org.agrona.concurrent.UnsafeBuffer;
 import sbe.AnswerEncoder;
 import sbe.EventEncoder;
 import sbe.Kind;
 import sbe.MessageHeaderDecoder;
 import sbe.MessageHeaderEncoder;
 import sbe.OrderDecoder;
+import sbe.OrderEncoder;
 
 /**
  * The matching of the crate {@code exchange} on Aeron Cluster. Orders and levels come from pools,
  * and messages are encoded in the log buffers, so a warm service allocates nothing.
  */
-final class ExchangeService extends BenchCluster.Service {
+public final class ExchangeService extends BenchCluster.Service {
     static final int MARKET_DATA_STREAM = 1_001;
+    /**
+     * A record of a snapshot begins with two numbers: an instrument and its sequence; or -1 and the
+     * count of commands; or a session and the number of its order, which then follows.
+     */
+    private static final int NUMBERS_LENGTH = 2 * Long.BYTES;
     private static final int ANSWER_LENGTH =
         MessageHeaderEncoder.ENCODED_LENGTH + AnswerEncoder.BLOCK_LENGTH;
     private static final int EVENT_LENGTH =
@@ -84,6 +91,11 @@ final class ExchangeService extends BenchCluster.Service {
     private Order pool;
     private long commands;
 
+    /** For Aeron's own container. */
+    public ExchangeService() {
+        this(System.getProperty("exchange.market.data", "aeron:ipc"));
+    }
+
     ExchangeService(final String channel) {
         this.channel = channel;
     }
@@ -92,6 +104,63 @@ final class ExchangeService extends BenchCluster.Service {
     public void onStart(final Cluster cluster, final Image snapshotImage) {
         super.onStart(cluster, snapshotImage);
         marketData = cluster.aeron().addExclusivePublication(channel, MARKET_DATA_STREAM);
+        cluster.forEachClientSession(session -> onSessionOpen(session, 0));
+        while (snapshotImage != null && !snapshotImage.isEndOfStream()) {
+            cluster.idleStrategy().idle(snapshotImage.poll(this::restore, 256));
+        }
+    }
+
+    private void restore(
+        final DirectBuffer buffer, final int offset, final int length, final Header header) {
+        final long owner = buffer.getLong(offset);
+        final long number = buffer.getLong(offset + Long.BYTES);
+        if (length > NUMBERS_LENGTH) {
+            request.wrapAndApplyHeader(buffer, offset + NUMBERS_LENGTH, headerDecoder);
+            final Book book = book(request.instrument());
+            commands = number;
+            rest(traders.get(owner), request.kind() == Kind.BUY ? book.bids : book.asks,
+                request.price(), request.amount());
+        } else if (owner >= 0) {
+            book((int) owner).sequence = number;
+        } else {
+            commands = number;
+        }
+    }
+
+    @Override
+    public void onTakeSnapshot(final ExclusivePublication snapshot) {
+        final UnsafeBuffer record = new UnsafeBuffer(new byte[64]);
+        for (final Book book : books) {
+            if (book != null) {
+                save(snapshot, record, book.bids, Kind.BUY);
+                save(snapshot, record, book.asks, Kind.SELL);
+                save(snapshot, record, book.instrument, book.sequence, 0);
+            }
+        }
+        save(snapshot, record, -1, commands, 0);
+    }
+
+    private void save(
+        final Publication snapshot, final UnsafeBuffer record, final Side side, final Kind kind) {
+        final OrderEncoder encoder = new OrderEncoder();
+        for (final Order head : Arrays.copyOf(side.levels, side.count)) {
+            for (Order it = head.next; it != head; it = it.next) {
+                encoder.wrapAndApplyHeader(record, NUMBERS_LENGTH, headerEncoder).kind(kind)
+                    .id(it.id).instrument(side.book.instrument).firm(it.firm).price(it.price)
+                    .amount(it.amount);
+                save(snapshot, record, it.trader.session.id(), it.number,
+                    encoder.limit() - NUMBERS_LENGTH);
+            }
+        }
+    }
+
+    private void save(final Publication snapshot, final UnsafeBuffer record, final long owner,
+        final long number, final int orderLength) {
+        record.putLong(0, owner);
+        record.putLong(Long.BYTES, number);
+        while (snapshot.offer(record, 0, NUMBERS_LENGTH + orderLength) < 0) {
+            cluster.idleStrategy().idle();
+        }
     }
 
     @Override
@@ -123,13 +192,16 @@ final class ExchangeService extends BenchCluster.Service {
         }
     }
 
-    private void place(final Trader trader) {
-        final int instrument = request.instrument();
+    private Book book(final int instrument) {
         if (books[instrument] == null) {
             books[instrument] = new Book();
             books[instrument].instrument = instrument;
         }
-        final Book book = books[instrument];
+        return books[instrument];
+    }
+
+    private void place(final Trader trader) {
+        final Book book = book(request.instrument());
         final boolean buys = request.kind() == Kind.BUY;
         final Side other = buys ? book.asks : book.bids;
         final long price = request.price();

@@ -3,6 +3,8 @@
 The messages of the exchange on Aeron Cluster. The folder sbe has the output of sbe-tool 1.33.2:
 
     java -cp sbe-tool.jar:agrona.jar uk.co.real_logic.sbe.SbeTool exchange.xml
+
+With -Dsbe.target.language=Rust, that command writes the sources of the crate exchange-sbe.
 -->
 <sbe:messageSchema xmlns:sbe="http://fixprotocol.io/2016/sbe" package="sbe" id="7" version="0"
                    byteOrder="littleEndian">

@@ -336,6 +336,7 @@ impl Gate {
             waited_s: self.waited_s,
             holds_format: false,
             older_copy_age_s: -1,
+            has_imported: false,
         }
     }
 

@@ -65,7 +65,8 @@ impl Host {
         let has_hash =
             vote.has_hash || self.wants_wide_window || self.agrees(|it| it.accepts_callers());
         let format = vote.format.max(format);
-        let vote = StateVote { service_id, is_typed, format, has_hash, ..vote };
+        let has_imported = self.managed().is_some_and(|it| it.has_imported());
+        let vote = StateVote { service_id, is_typed, format, has_hash, has_imported, ..vote };
         self.requests.push(&vote, position);
     }
 

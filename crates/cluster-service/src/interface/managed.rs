@@ -76,6 +76,10 @@ pub trait Managed {
     fn is_converted(&self) -> bool {
         false
     }
+    /// Whether it has the state of another service, and the log has not confirmed that yet.
+    fn has_imported(&self) -> bool {
+        false
+    }
     /// Why the conversion may not begin a new release. A replay of an old log passes over this.
     fn objection_to_release(&self) -> Option<String> {
         None

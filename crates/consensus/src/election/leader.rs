@@ -52,7 +52,7 @@ enum Step {
 pub(crate) struct Leader {
     /// Log position at which the term begins.
     pub(crate) base: Position,
-    /// Whether this is the first successful election since the start of the node.
+    /// Whether all sessions close: in a node's first election, unless its import refers to them.
     pub(crate) is_startup: bool,
     /// The last term that this member had recorded before it won.
     previous: LeadershipTermId,
@@ -95,7 +95,7 @@ pub(crate) fn win(ctx: &mut Context) -> Election {
     ctx.out.archive(ArchiveAction::CreatePublication { position: base });
     Election::Leader(Leader {
         base,
-        is_startup: ctx.history.is_node_start,
+        is_startup: ctx.history.is_node_start && !ctx.fingerprints.has_imported(),
         previous,
         announces_own_term: false,
         is_durable: false,

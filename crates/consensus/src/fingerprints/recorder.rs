@@ -195,9 +195,19 @@ impl Recorder {
         let is_typed = self.own_votes().any(|it| it.is_typed);
         let is_new = self.term.is_new && self.own_votes().any(|it| it.has_hash);
         let own_id = self.own_votes().next().map(|it| MemberId(it.member_id));
-        if is_new && is_typed && own_id.is_some_and(|it| self.is_heard(it, now)) {
+        let is_heard = own_id.is_some_and(|it| self.is_heard(it, now));
+        if is_heard && is_new && is_typed {
             self.activate_common_format(now);
+        } else if is_heard && self.has_imported() {
+            self.activate_format(self.votes.common_format(now));
+            self.term.is_format_due = true;
         }
+    }
+
+    /// Whether a service of this member waits for the [`Entry::Format`] with which its imported
+    /// state begins. No other event may precede that.
+    pub(crate) fn has_imported(&self) -> bool {
+        self.own_votes().any(|it| it.has_imported)
     }
 
     /// Whether all services of a member are heard, and know the newest format.

@@ -169,12 +169,12 @@ impl<S: Messages> Client<S> {
 impl<S: Events> Client<S> {
     /// See [`ClusterConnection::read_feed`].
     pub fn read_feed(&self, place: &mut FeedPlace) -> Result<Vec<FeedEvent<S::Event>>> {
-        advance(&self.connection.query(&place.query())?, place)
+        advance::<S>(&self.connection.query(&place.query())?, place)
     }
 
     /// Like [`Client::read_feed`]. If the future is dropped, nothing is lost.
     pub async fn read_feed_async(&self, place: &mut FeedPlace) -> Result<Vec<FeedEvent<S::Event>>> {
-        advance(&self.connection.query_async(&place.query()).await?, place)
+        advance::<S>(&self.connection.query_async(&place.query()).await?, place)
     }
 
     /// See [`ClusterConnection::subscribe`].
@@ -189,10 +189,10 @@ impl<S: Events> Client<S> {
 }
 
 /// Stops before an event of another type, which is then the error of the next call.
-fn advance<T: Data>(answer: &[u8], place: &mut FeedPlace) -> Result<Vec<FeedEvent<T>>> {
+fn advance<S: Events>(answer: &[u8], place: &mut FeedPlace) -> Result<Vec<FeedEvent<S::Event>>> {
     let (mut end, mut events) = (*place, Vec::new());
     for event in end.advance(answer).map_err(ConnectionError::from)? {
-        match decode(&event.payload) {
+        match typed::decode_event::<S>(&event.payload).map_err(ClientError::Decode) {
             Ok(payload) => events.push(cluster_client::event_with(event, payload)),
             Err(error) if events.is_empty() => return Err(error),
             Err(_) => break,
@@ -234,7 +234,7 @@ fn decode_rows<K: Data, V: Data>(rows: Vec<String>) -> Result<Vec<(K, V)>> {
     rows.iter().map(|it| typed::decode_row(it.as_bytes()).map_err(ClientError::Decode)).collect()
 }
 
-pub(super) fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
+fn decode<T: Data>(bytes: &[u8]) -> Result<T> {
     let refusal = || match Refusal::unknown_field(bytes) {
         Some(path) => Some(ClientError::UnknownField { path: path.into() }),
         None => Refusal::of_answer(bytes).map(ClientError::Refused),

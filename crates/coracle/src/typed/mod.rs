@@ -47,10 +47,11 @@ pub use messages::Messages;
 pub use subscription::Subscription;
 pub use typed::{
     Codec, Conflict, ConnectionId, Context, Data, Digits, Disconnect, DisconnectCause, Disconnects,
-    DiskIndexes, DiskKey, DiskLookup, DiskTable, Events, HashRows, HashTable, Index, IndexedTable,
-    Indexes, KeyWriter, Lookahead, Lookup, OnDisconnect, OnTimer, Options, Page, PlainCodec,
-    PlainEvents, PlainMessages, Previous, QueryAnswerOf, QueryContext, QueryOf, Question, Refusal,
-    Reports, Rows, Service, State, Table, TestService, Timers, Timestamp, Topic, Typed, WithAnswer,
+    DiskIndexes, DiskKey, DiskLookup, DiskTable, EventCodec, Events, HashRows, HashTable, Import,
+    Index, IndexedTable, Indexes, KeyWriter, Lookahead, Lookup, OnDisconnect, OnTimer, Options,
+    Page, PlainCodec, PlainEvents, PlainMessages, Previous, QueryAnswerOf, QueryContext, QueryOf,
+    Question, Refusal, Reports, Rows, Service, State, Table, TestService, Timers, Timestamp, Topic,
+    Typed, WithAnswer,
 };
 #[doc(hidden)]
 pub use typed::{Field, Part, derived};

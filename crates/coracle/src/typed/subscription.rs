@@ -9,7 +9,7 @@ use std::time::Duration;
 use connection::block_on;
 use typed::Events;
 
-use super::client::{Result, decode};
+use super::client::{ClientError, Result};
 use crate::{FeedEvent, FeedPlace, FeedSubscription};
 
 /// The events of some topics of the service `S`: see [`FeedSubscription`].
@@ -35,7 +35,7 @@ impl<S: Events> Subscription<S> {
         }
         let mut events = Vec::with_capacity(self.undecoded.len());
         while let Some(event) = self.undecoded.pop_front() {
-            match decode(&event.payload) {
+            match typed::decode_event::<S>(&event.payload).map_err(ClientError::Decode) {
                 Ok(payload) => {
                     self.place = event.place;
                     events.push(cluster_client::event_with(event, payload));

@@ -171,6 +171,11 @@ class Subscription:
         """See `coracle.Subscription.place`."""
         return self._native.place
 
+    @property
+    def filled_count(self) -> int:
+        """See `coracle.Subscription.filled_count`."""
+        return self._native.filled_count
+
     def close(self) -> None:
         """Ends the subscription, as dropping it does."""
         self._native.close()

@@ -14,8 +14,11 @@ use serde::{Deserialize, Serialize};
 pub struct ConnectionId(pub(crate) i64, pub(crate) u64);
 
 impl ConnectionId {
-    /// The epochs of numbered clients count from 1.
-    pub(crate) const fn of_plain(session: ClusterSessionId) -> Self {
+    /// The connection of a session that sends plain messages. An [import](crate::Service::IMPORT)
+    /// needs it for what Aeron calls `ClientSession.id()`.
+    #[must_use]
+    pub const fn of_plain(session: ClusterSessionId) -> Self {
+        // The epochs of numbered clients count from 1.
         Self(0, session.0.cast_unsigned())
     }
 

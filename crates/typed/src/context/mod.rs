@@ -23,6 +23,7 @@ use self::secret::{Draws, Salts};
 use self::timestamp::Timestamp;
 use self::topic_counts::TopicCounts;
 use crate::codec::Codec;
+use crate::codec::messages::decode_data;
 use crate::data::Data;
 
 /// The circumstances of a command or a timer.
@@ -48,6 +49,24 @@ pub trait Reports {
 pub trait Events {
     /// What it emits.
     type Event: Data;
+
+    /// An encoding of the feed, such as SBE, in place of [`Options::event_codec`]
+    /// (docs/services/plain-messages.md). It is part of the rules.
+    const CODEC: Option<EventCodec<Self::Event>> = None;
+}
+
+/// See [`Events::CODEC`].
+pub struct EventCodec<E> {
+    /// Appends the event to the bytes.
+    pub encode: fn(&E, &mut Vec<u8>),
+    /// For consumers in Rust, tests and `coracle replay`.
+    pub decode: fn(&[u8]) -> Option<E>,
+}
+
+/// Decodes the payload of an event of the service `S`.
+pub fn decode_event<S: Events>(payload: &[u8]) -> Result<S::Event, String> {
+    let Some(codec) = S::CODEC else { return decode_data(payload) };
+    (codec.decode)(payload).ok_or_else(|| "the codec of the events refuses it".to_string())
 }
 
 /// A [`Context`] without the type of the service.
@@ -236,12 +255,21 @@ impl<S: Events> Context<'_, S> {
     pub(crate) fn add_event(&mut self, start: usize, event: &S::Event) -> Result<(), EventTooLong> {
         let Scope { cluster, options, effects, is_exact, .. } = &mut self.scope;
         let (codec, payload_start) = (options.event_codec, effects.bytes.len());
-        codec.encode(event, &mut effects.bytes).map_err(|_| UNENCODABLE_EVENT)?;
+        match S::CODEC {
+            Some(own) => (own.encode)(event, &mut effects.bytes),
+            None => codec.encode(event, &mut effects.bytes).map_err(|_| UNENCODABLE_EVENT)?,
+        }
         let (bytes, payload) = (&effects.bytes[start..], &effects.bytes[payload_start..]);
         if bytes.len() > EVENT_LENGTH_MAX {
             // This only makes the error.
             return cluster.emit(bytes);
-        } else if *is_exact && !codec.is_readable(event, payload) {
+        }
+        let is_readable = match S::CODEC {
+            // A client may choose the first bytes, and must not name readers or a topic by them.
+            Some(_) => PrivateEvent::payload_of(payload).len() == payload.len(),
+            None => !*is_exact || codec.is_readable(event, payload),
+        };
+        if !is_readable {
             return Err(unreadable_event(bytes.len()));
         }
         effects.event_ends.push(effects.bytes.len());

@@ -3,7 +3,7 @@
 use cluster_service::Payload;
 use wire::cluster::private_events::PrivateEvent;
 use wire::numbered::connections::{Socket, SocketEvent};
-use wire::numbered::envelope::Envelope;
+use wire::numbered::envelope::{Envelope, OWN_CODEC};
 use wire::numbered::reports::{Acknowledgement, ReportCheck, ReportHeader, ReportStatus};
 
 use super::Runner;
@@ -36,7 +36,13 @@ impl Runner {
                 let (_, name) = names.iter().find(|it| it.0 == *tag)?;
                 Some(format!("({name}) {} bytes with the hash {:016x}", rest.len(), hash_of(&rest)))
             }
-            Payload::FeedEvent(bytes) => event_text(bytes),
+            Payload::FeedEvent(bytes) => {
+                let payload = PrivateEvent::payload_of(bytes);
+                let mut versions = self.versions.iter().rev();
+                let own = versions.find_map(|it| (it.declared.text_of_own_event)(payload));
+                let usual = || Some(decode::<serde_json::Value>(payload).ok()?.to_string());
+                Some(with_audience(own.or_else(usual)?, bytes))
+            }
             _ => None,
         }
     }
@@ -57,7 +63,8 @@ impl Runner {
             _ => {}
         }
         let text = self.in_any_version(|it| it.command_text(command).ok());
-        let text = text.or_else(|| self.in_any_version(|it| it.plain_command_text(message)));
+        let own = command.strip_prefix(OWN_CODEC).unwrap_or(message);
+        let text = text.or_else(|| self.in_any_version(|it| it.plain_command_text(own)));
         let text = text.unwrap_or_else(|| {
             let cause = self.service.command_text(command).err().unwrap_or_default();
             format!("no command: {cause:?}")
@@ -76,15 +83,14 @@ fn with_sender(text: String, Envelope { caller, key, .. }: Envelope<'_>) -> Stri
     details.fold(text, |text, (words, name)| format!("{text} {words} {}", name.escape_ascii()))
 }
 
-fn event_text(bytes: &[u8]) -> Option<String> {
-    let text = decode::<serde_json::Value>(PrivateEvent::payload_of(bytes)).ok()?.to_string();
+fn with_audience(text: String, bytes: &[u8]) -> String {
     let text = match PrivateEvent::topic_of(bytes) {
         [] => text,
         topic => format!("{text} on {}", String::from_utf8_lossy(topic)),
     };
-    let Some(event) = PrivateEvent::decode(bytes) else { return Some(text) };
+    let Some(event) = PrivateEvent::decode(bytes) else { return text };
     let readers: Vec<_> = event.readers().map(|it| it.escape_ascii().to_string()).collect();
-    Some(format!("{text} to [{}]", readers.join(", ")))
+    format!("{text} to [{}]", readers.join(", "))
 }
 
 fn report_text(bytes: &[u8]) -> Option<String> {

@@ -8,7 +8,7 @@ use wire::counters::table::service::REFUSALS;
 use wire::numbered::MARKED_HEADER_LENGTH;
 use wire::numbered::batch::Batch;
 use wire::numbered::connections::{Socket, SocketEvent, epoch_of};
-use wire::numbered::envelope::Envelope;
+use wire::numbered::envelope::{Envelope, OWN_CODEC};
 use wire::numbered::reports::Acknowledgement;
 
 use super::Runner;
@@ -131,8 +131,14 @@ impl Runner {
         if event != SocketEvent::Command {
             return Ok(());
         }
-        let sender = Sender { session: Some(session), connection };
-        self.transact(cluster, 0, Handler::Command(sender, command))
+        let own = self.admits_plain().then(|| command.strip_prefix(OWN_CODEC)).flatten();
+        let sender = Sender { session: Some(session), connection, has_own_codec: own.is_some() };
+        self.transact(cluster, 0, Handler::Command(sender, own.unwrap_or(command)))?;
+        // The client would take such an answer for a refusal.
+        match own.is_some() && self.answer.starts_with(b"error: ") {
+            true => Err(Refusal::Unencodable),
+            false => Ok(()),
+        }
     }
 
     /// Notes the position that would skip the user's code which runs now.

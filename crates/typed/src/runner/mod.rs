@@ -11,6 +11,7 @@ mod disconnects;
 mod disk;
 mod events;
 mod head;
+mod import;
 mod limits;
 mod migration;
 mod offers;
@@ -53,6 +54,7 @@ use backlog::Backlog;
 use copies::Copies;
 use disk::Disk;
 use head::Head;
+use import::Imported;
 use preparation::Preparation;
 use releases::Pause;
 use transaction::Run;
@@ -117,6 +119,7 @@ struct Runner {
     shutdown_position: Option<i64>,
     /// Set if that snapshot has other rules.
     pause: Option<Pause>,
+    imported: Option<Imported>,
     /// Its limits are left empty.
     release: ReleaseState,
     preparation: Option<Preparation>,
@@ -165,6 +168,7 @@ impl<S: Service> ClusteredService for Typed<S> {
         message: &[u8],
     ) {
         match session {
+            _ if self.runner.refuses_earlier_event(cluster) => {}
             Some(session) => self.runner.on_message(cluster, session, message),
             None => self.runner.on_offer(cluster, message),
         }
@@ -176,7 +180,9 @@ impl<S: Service> ClusteredService for Typed<S> {
         session: ClusterSessionId,
         reason: CloseReason,
     ) {
-        self.runner.on_session_close(cluster, session, reason);
+        if !self.runner.refuses_earlier_event(cluster) {
+            self.runner.on_session_close(cluster, session, reason);
+        }
     }
 
     fn query(&self, query: &Query<'_>, answer: &mut Vec<u8>) -> Result<(), QueryError> {
@@ -185,7 +191,9 @@ impl<S: Service> ClusteredService for Typed<S> {
     }
 
     fn on_timer(&mut self, cluster: &mut Cluster<'_>, timer: TimerId) {
-        self.runner.on_timer(cluster, timer);
+        if !self.runner.refuses_earlier_event(cluster) {
+            self.runner.on_timer(cluster, timer);
+        }
     }
 
     fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
@@ -302,6 +310,7 @@ impl Runner {
             restored: None,
             shutdown_position: None,
             pause: None,
+            imported: None,
             release: ReleaseState::default(),
             preparation: None,
             is_replaying: false,
@@ -412,7 +421,11 @@ impl Managed for Runner {
     }
 
     fn is_converted(&self) -> bool {
-        self.pause.is_some()
+        self.pause.is_some() || self.has_imported()
+    }
+
+    fn has_imported(&self) -> bool {
+        self.imported.is_some()
     }
 
     fn objection_to_release(&self) -> Option<String> {

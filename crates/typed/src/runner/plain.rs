@@ -52,7 +52,7 @@ impl Runner {
             self.head.connections.enter_plain(session, || principal_of(cluster, session));
         }
         let connection = Some(ConnectionId::of_plain(session));
-        let sender = Sender { session: Some(session), connection };
+        let sender = Sender { session: Some(session), connection, has_own_codec: true };
         self.transact(cluster, 0, Handler::Command(sender, message))
     }
 

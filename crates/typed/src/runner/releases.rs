@@ -225,7 +225,7 @@ impl Runner {
         (state.refusal, state.preparation) = (result.err(), 0);
     }
 
-    fn adopt(&mut self, rules: u32) {
+    pub(super) fn adopt(&mut self, rules: u32) {
         self.head.rules = rules;
         self.apply_limits();
         self.apply_choices();

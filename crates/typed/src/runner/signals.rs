@@ -11,7 +11,7 @@ impl Runner {
     /// The leader's proposal reaches the log, so each later program knows how that began.
     pub(super) fn on_new_term(&mut self, cluster: &mut Cluster<'_>) {
         self.restart_timeouts(cluster);
-        if self.head.rules == 0 {
+        if self.head.rules == 0 && self.imported.is_none() {
             propose(cluster, self.own_beginning());
         }
     }
@@ -24,8 +24,11 @@ impl Runner {
     pub(super) fn on_signal(&mut self, cluster: &mut Cluster<'_>, signal: Signal) {
         let result = match (signal, self.head.rules) {
             (Signal::Format(format), _) => {
-                return self.on_format(format).unwrap_or_else(|cause| cluster.fail(cause));
+                let result = self.on_format(format).and_then(|()| self.confirm_import(cluster));
+                return result.unwrap_or_else(|cause| cluster.fail(cause));
             }
+            // An earlier attempt has left it, before the cluster went back to the other service.
+            _ if self.imported.is_some() => return,
             (Signal::Constant(limit, value), _) => return self.on_constant(limit, value),
             (Signal::SetLimit(limit, value), _) => return self.on_set_limit(limit, value),
             (Signal::Secret(part), _) if self.head.has_random() => {

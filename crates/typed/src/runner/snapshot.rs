@@ -74,6 +74,9 @@ impl Runner {
     pub(super) fn write(&mut self, writer: &mut SnapshotWriter<'_>) -> Step {
         if !self.unwritten.is_empty() {
             return self.write_planned(writer);
+        } else if self.imported.is_some() {
+            writer.fail("the imported state is not in force yet");
+            return Step::Done;
         }
         let failure = Cell::new(None);
         writer.section(HEAD, |last| self.head.records_after(last));
@@ -104,10 +107,13 @@ impl Runner {
     }
 
     pub(super) fn restore(&mut self, record: &[u8]) -> Result<(), String> {
-        let foreign = "the snapshot is not of a typed service, or is of a later Coracle";
+        let foreign = "the snapshot is of a later Coracle";
         match (record, &mut self.restored) {
-            ([HEAD, rest @ ..], None) => {
-                self.head = Head::read(rest).ok_or(foreign)?;
+            ([HEAD, rest @ ..], None)
+                if self.imported.is_none()
+                    && let Some(head) = Head::read(rest) =>
+            {
+                self.head = head;
                 self.head.set_format(self.head.format)?;
                 self.restored = Some(String::new());
                 if self.head.rules > 0 { self.begin_restore() } else { Ok(()) }
@@ -124,6 +130,7 @@ impl Runner {
                 self.outbox.restore(rest).map_err(|it| it.to_string())
             }
             ([MAPS, rest @ ..], Some(_)) => Ok(self.restore_map(rest).ok_or(foreign)?),
+            (_, None) => self.import(record),
             _ => Err(foreign.to_string()),
         }
     }

@@ -47,6 +47,8 @@ pub(super) enum Handler<'a> {
 pub(super) struct Sender {
     pub(super) session: Option<ClusterSessionId>,
     pub(super) connection: Option<ConnectionId>,
+    /// Whether the command is in the service's own codec.
+    pub(super) has_own_codec: bool,
 }
 
 /// The handlers since the checkpoint.
@@ -131,6 +133,9 @@ impl Handler<'_> {
         answer: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         match self {
+            Self::Command(Sender { has_own_codec: true, .. }, bytes) => {
+                return service.on_own_command(scope, bytes, answer);
+            }
             Self::Command(_, bytes) => return service.on_command(scope, (bytes, decoded), answer),
             Self::Timer(field) => service.fire(field, Some(scope)),
         }
@@ -166,7 +171,7 @@ impl Runner {
         let position = cluster.position().0 - offset;
         let mut result = self.guard(cluster, (offset, Some(handler)), |this, cluster| {
             this.begin_transaction(cluster);
-            let Sender { session, connection } = handler.sender().unwrap_or_default();
+            let Sender { session, connection, .. } = handler.sender().unwrap_or_default();
             let Self { service, outbox, effects, answer, options, answers, head, decoded, .. } =
                 this;
             let (cluster, caller) = (reborrow(cluster), handler.caller(answers, &this.offerer));

@@ -26,6 +26,9 @@ thread_local! {
     static IS_DEFAULT: Cell<bool> = const { Cell::new(false) };
 }
 
+/// Adds a record of another service's snapshot to the state. An error refuses the start.
+pub type Import<S> = fn(&mut S, &[u8]) -> Result<(), String>;
+
 /// The rules of a replicated service (docs/services/typed.md).
 ///
 /// All members execute the same commands in the same order, each once. So the state must depend on
@@ -70,6 +73,10 @@ pub trait Service: State {
     /// in its [`PlainCodec`](crate::PlainCodec) (docs/services/plain-messages.md). A change takes
     /// effect only with higher `RULES`.
     const PLAIN_MESSAGES: Option<PlainMessages<Self>> = None;
+
+    /// Lets this service take the place of one in Java, after a shutdown. The function gets each
+    /// record of that service's snapshot (docs/operating/move-from-aeron.md).
+    const IMPORT: Option<Import<Self>> = None;
 
     /// Executes a command. An answer that is an `Err` undoes it, and so do a panic and
     /// [`Context::undo`].

@@ -2,10 +2,11 @@
 
 use super::Service;
 use crate::codec::Refusal;
+use crate::context::Context;
 use crate::context::connection::ConnectionId;
-use crate::context::{Context, Events};
 
-/// The service's own encoding of plain messages, such as SBE. It is part of the rules.
+/// The service's own encoding, such as SBE: for plain messages, and for the clients that ask for
+/// it. It is part of the rules.
 ///
 /// Each method that encodes appends to `target`. If it appends nothing, nothing is sent.
 pub trait PlainCodec: Service {
@@ -19,10 +20,13 @@ pub trait PlainCodec: Service {
     fn encode_refusal(refusal: Refusal, message: &[u8], target: &mut Vec<u8>);
 }
 
-/// The encoding of what [`Context::send`] sends.
-pub trait PlainEvents: Events {
+/// A service that sends events to sessions of plain messages: see [`Context::send`].
+pub trait PlainEvents {
+    /// What it sends.
+    type PlainEvent;
+
     /// Appends the event to `target`.
-    fn encode_event(event: &Self::Event, target: &mut Vec<u8>);
+    fn encode_event(event: &Self::PlainEvent, target: &mut Vec<u8>);
 }
 
 /// See [`Service::PLAIN_MESSAGES`].
@@ -49,7 +53,7 @@ impl<S: PlainEvents> Context<'_, S> {
     /// Sends an event to a connection of plain messages once this handler has taken effect, and
     /// before its answer. The event is not kept, so a change of the leader may lose it. Other
     /// connections get nothing: they follow what the service [emits](Context::emit).
-    pub fn send(&mut self, connection: ConnectionId, event: &S::Event) {
+    pub fn send(&mut self, connection: ConnectionId, event: &S::PlainEvent) {
         if let Some(session) = connection.plain_session() {
             let sent = &mut self.scope.effects.sent;
             let start = sent.bytes.len();

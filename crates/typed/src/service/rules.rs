@@ -10,7 +10,6 @@ use serde_json::json;
 use crate::codec::messages::decode_data;
 use crate::codec::unknown_fields::{Decoding, decode_known};
 use crate::codec::{Codec, EXPLAIN_COMMAND, EXPLAIN_QUERY, Refusal, explain, text};
-use crate::context::connection::ConnectionId;
 use crate::context::options::Options;
 use crate::context::{Context, QueryContext, Scope};
 use crate::data::Data as _;
@@ -102,7 +101,11 @@ pub(crate) trait Rules: Any + Send {
         command: (&[u8], Option<&mut Decoded>),
         answer: &mut Vec<u8>,
     ) -> Outcome;
+    /// The same in the service's own codec.
+    fn on_own_command(&mut self, scope: Scope<'_>, command: &[u8], answer: &mut Vec<u8>)
+    -> Outcome;
     fn encode_plain_refusal(&self, refusal: Refusal, message: &[u8], target: &mut Vec<u8>);
+    fn import_record(&mut self, record: &[u8]) -> Result<(), String>;
     fn on_query(&self, query: &Query<'_>, decoding: Decoding, answer: &mut Vec<u8>) -> Outcome;
     /// The answer to a query that asks why a request is invalid; `None` for any other query.
     fn explanation(&self, query: &[u8], is_exact: bool) -> Option<String>;
@@ -164,12 +167,6 @@ impl<S: Service> Rules for S {
         (command, ahead): (&[u8], Option<&mut Decoded>),
         answer: &mut Vec<u8>,
     ) -> Outcome {
-        if scope.connection.and_then(ConnectionId::plain_session).is_some() {
-            let codec = S::PLAIN_MESSAGES.ok_or(Refusal::Invalid)?;
-            let decoded = (codec.decode_command)(command).ok_or(Refusal::Invalid)?;
-            (codec.encode_answer)(&execute(self, scope, decoded), command, answer);
-            return Ok(());
-        }
         let position = scope.cluster.position().0;
         let decoded = match ahead.and_then(|it| it.take::<S>(position)) {
             Some(decoded) => decoded,
@@ -179,6 +176,22 @@ impl<S: Service> Rules for S {
         let is_strict = scope.is_strict;
         let result = execute(self, scope, decoded);
         Codec::of(command).encode_data(&result, answer, is_strict).map_err(|_| Refusal::Unencodable)
+    }
+
+    fn on_own_command(
+        &mut self,
+        scope: Scope<'_>,
+        command: &[u8],
+        answer: &mut Vec<u8>,
+    ) -> Outcome {
+        let codec = S::PLAIN_MESSAGES.ok_or(Refusal::Invalid)?;
+        let decoded = (codec.decode_command)(command).ok_or(Refusal::Invalid)?;
+        (codec.encode_answer)(&execute(self, scope, decoded), command, answer);
+        Ok(())
+    }
+
+    fn import_record(&mut self, record: &[u8]) -> Result<(), String> {
+        S::IMPORT.map_or(Ok(()), |import| import(self, record))
     }
 
     fn encode_plain_refusal(&self, refusal: Refusal, message: &[u8], target: &mut Vec<u8>) {

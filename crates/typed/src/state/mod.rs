@@ -46,6 +46,10 @@ pub trait State: Default + Send + 'static {
     #[doc(hidden)]
     fn check_kept_report(report: &[u8], dropped: &[&str]) -> Result<(), Unfit>;
 
+    /// An event as JSON, if the derive sees that the type has a codec for events which reads it.
+    #[doc(hidden)]
+    fn text_of_own_event(payload: &[u8]) -> Option<String>;
+
     /// `None` unless the derive sees that the type implements [`Events`](crate::Events).
     #[doc(hidden)]
     fn json_schema_of_events(_: &mut Types) -> Option<Schema> {

@@ -5,6 +5,7 @@ mod declarations;
 mod edits;
 mod events;
 mod hash_tables;
+mod imports;
 mod indexes;
 mod plain;
 mod schemas;

@@ -1,16 +1,17 @@
-//! Plain messages beside numbered ones, also where the codec refuses or panics.
+//! The own codec of a service, for plain and numbered messages, also where it refuses or panics.
 
 use cluster_service::testing::TestCluster;
 use cluster_service::{CloseReason, ClusteredService as _, Payload};
 use derive::State;
 use wire::cluster::rules::{Choices, FORMAT, Signal};
 use wire::numbered::connections::{Socket, SocketEvent};
-use wire::numbered::envelope::Envelope;
-use wire::numbered::{Marked, NOT_NUMBERED, OpenEpoch, RequestHeader};
+use wire::numbered::envelope::{Envelope, OWN_CODEC};
+use wire::numbered::{MARKED_HEADER_LENGTH, Marked, NOT_NUMBERED, OpenEpoch, RequestHeader};
 
 use crate::{
-    ConnectionId, Context, Disconnect, DisconnectCause, Disconnects, Events, OnDisconnect,
-    PlainCodec, PlainEvents, PlainMessages, QueryContext, Refusal, Service, TestService, Typed,
+    ConnectionId, Context, Disconnect, DisconnectCause, Disconnects, EventCodec, Events,
+    OnDisconnect, PlainCodec, PlainEvents, PlainMessages, QueryContext, Refusal, Service,
+    TestService, Typed,
 };
 
 /// Tells the earlier bidders of each bid, and refuses one below 10 afterwards.
@@ -33,7 +34,7 @@ impl Service for Auction {
         self.padding.resize(4_096, 0);
         self.bids.iter().for_each(|it| context.send(it.0, &bid));
         self.bids.push((context.connection().unwrap(), context.principal().into()));
-        if bid < 10 { Err(()) } else { Ok(self.bids.len()) }
+        if bid < 10 || context.emit(&bid).is_err() { Err(()) } else { Ok(self.bids.len()) }
     }
 
     fn query(&self, _: &QueryContext<'_>, (): ()) -> Self::Answer {
@@ -43,6 +44,13 @@ impl Service for Auction {
 
 impl Events for Auction {
     type Event = u8;
+    const CODEC: Option<EventCodec<u8>> = Some(EventCodec {
+        encode: |bid, target| match bid {
+            99 => target.extend(b"\x03\xc7readersalt\0"),
+            _ => target.extend([b'e', *bid]),
+        },
+        decode: |bytes| (bytes[0] == b'e').then(|| bytes[1]),
+    });
 }
 
 impl OnDisconnect for Auction {
@@ -58,7 +66,8 @@ impl PlainCodec for Auction {
 
     fn encode_answer(answer: &Self::Answer, message: &[u8], target: &mut Vec<u8>) {
         assert!(message[1] != 13, "a bug in the encoder");
-        target.extend(format!("{answer:?}").bytes());
+        let prefix = if message[1] == 14 { "error: " } else { "" };
+        target.extend(format!("{prefix}{answer:?}").bytes());
     }
 
     fn encode_refusal(refusal: Refusal, message: &[u8], target: &mut Vec<u8>) {
@@ -67,6 +76,8 @@ impl PlainCodec for Auction {
 }
 
 impl PlainEvents for Auction {
+    type PlainEvent = u8;
+
     fn encode_event(bid: &u8, target: &mut Vec<u8>) {
         target.extend(format!("bid {bid}").bytes());
     }
@@ -138,4 +149,40 @@ fn a_version_that_began_without_plain_messages_goes_on_refusing_them() {
     let mut cluster = member(false);
     cluster.message(1, b"b\x0a");
     assert_eq!(cluster.sent[0].1, NOT_NUMBERED);
+}
+
+/// The answers to these payloads of a numbered client.
+fn numbered(cluster: &mut TestCluster<Typed<Auction>>, payloads: &[&[u8]]) -> Vec<String> {
+    cluster.message(1, &OpenEpoch { client: 1, current: 0 }.encode());
+    cluster.sent.clear();
+    for (number, payload) in (1..).zip(payloads) {
+        let header = RequestHeader { client: 1, number, acknowledged: 0 };
+        cluster.message(1, &[&Marked { epoch: 1, header }.encode()[..], payload].concat());
+    }
+    texts(cluster.sent.drain(..).map(|it| it.1[MARKED_HEADER_LENGTH..].to_vec()))
+}
+
+#[test]
+fn a_numbered_client_gets_the_own_codec_only_if_it_asks_and_the_log_allows() {
+    let own = |bytes: &[u8]| [OWN_CODEC, bytes].concat();
+    let keyed = Envelope { caller: &[], key: b"k", payload: &own(b"b\x0a") }.encode().unwrap();
+    let payloads = [&keyed[..], &keyed, b"b\x0a", b"11", &own(b"11"), &own(b""), &own(b"b\x0e")];
+    let mut cluster = member(true);
+    let (invalid, json) = ("error: invalid", r#"{"Ok":2}"#);
+    let expected =
+        ["Ok(1)", "Ok(1)", invalid, json, invalid, "error: failed", "error: unencodable"];
+    assert_eq!(numbered(&mut cluster, &payloads), expected);
+    assert_eq!(cluster.service.describe(Payload::Request(&keyed)).unwrap(), "10 with the key k");
+    assert_eq!(numbered(&mut member(false), &[&keyed]), [invalid]);
+}
+
+#[test]
+fn the_feed_has_the_own_codec_unless_an_event_would_name_its_readers() {
+    let mut cluster = member(true);
+    assert_eq!(numbered(&mut cluster, &[b"10", b"99"]), [r#"{"Ok":1}"#, r#"{"Err":null}"#]);
+    assert_eq!(cluster.events, [b"e\x0a"]);
+    assert_eq!(cluster.service.describe(Payload::FeedEvent(b"e\x0a")).unwrap(), "10");
+    assert_eq!(cluster.service.describe(Payload::FeedEvent(b"")), None);
+    let mut auction = TestService::<Auction>::default();
+    assert_eq!((auction.execute(&12), auction.events()), (Ok(1), vec![12]));
 }

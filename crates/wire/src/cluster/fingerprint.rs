@@ -73,6 +73,8 @@ messages! {
             holds_format: bool = false,
             /// Seconds since an older backup or standby has asked this member; -1 if none has.
             older_copy_age_s: i32 = -1,
+            /// A typed service has imported the snapshot of another, and waits for its format.
+            has_imported: bool = false,
         }
         /// In the container's part of a snapshot.
         SnapshotFingerprint = 1903 {

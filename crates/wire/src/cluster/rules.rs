@@ -20,9 +20,9 @@ pub const DISK_FORMAT: u32 = 7;
 pub const RANDOM_FORMAT: u32 = 8;
 /// The first format whose log says which defaults a cluster and a version of its service follow.
 pub const DEFAULTS_FORMAT: u32 = 9;
-/// Raise this with each change of what format 9 stores or computes, until its sample data is
-/// committed. A build refuses the logs and snapshots of any other revision.
-const DEFAULTS_REVISION: i32 = 6;
+/// That of the sample data of format 9. Builds before that have written other revisions, whose logs
+/// and snapshots are refused.
+const DEFAULTS_REVISION: i32 = 7;
 /// How many [`Signal::Secret`]s make a new secret.
 pub const SECRET_PARTS: usize = 3;
 /// The query for the timers of a typed service that have failed, and the command that sets them

@@ -7,6 +7,8 @@
 use alloc::vec::Vec;
 
 const MARK: &[u8] = b"\x03\xc7caller";
+/// Begins a payload whose client asks for the own codec of a typed service.
+pub const OWN_CODEC: &[u8] = b"\x03\xc7codec:";
 
 /// The answer if the key came with another payload before. Answers are state, so these texts never
 /// change.

@@ -96,6 +96,7 @@ fn in_earlier_form(message: &[u8]) -> Option<(i32, Vec<u8>)> {
             waited_s: 0,
             holds_format: false,
             older_copy_age_s: -1,
+            has_imported: false,
             ..vote
         };
         return Some((vote.member_id, encoded(&earlier)));

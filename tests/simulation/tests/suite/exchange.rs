@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use cluster::authentication::AcceptAll;
+use cluster_service::ClusteredService;
 use connection::agent::{ConnectionAgent, Failure, Host};
 use connection::{ConnectOptions, ConnectionError, ConnectionStatus, SubscribeOptions, TableCopy};
 use coracle::typed::{Client, ClientError, Pending, Refusal, Subscription, Typed};
@@ -21,13 +22,13 @@ use runtime::random::Rng;
 use runtime::{Agent as _, Nanos, Now, Ports};
 use sim::{HostId, LinkFaults, ProcessId, World};
 
-const DRIVER: &str = "/dev/shm/aeron";
+pub(crate) const DRIVER: &str = "/dev/shm/aeron";
 const GROUP: &str = "239.1.1.1:40456";
 const TOPICS: [&str; 2] = ["book/1", "book/2"];
 const TIMEOUT: Duration = Duration::from_secs(1);
 const STEP: Nanos = Nanos::from_millis(2);
 
-struct ClientHost;
+pub(crate) struct ClientHost;
 
 impl Host for ClientHost {
     fn find_driver(&mut self, _: &Ports, _: Now) -> Result<PathBuf, Failure> {
@@ -67,11 +68,27 @@ struct Market {
     last_id: u64,
 }
 
-fn poll_once<F: Future>(future: F) -> Poll<F::Output> {
+pub(crate) fn poll_once<F: Future>(future: F) -> Poll<F::Output> {
     pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }
 
-fn start_member(world: &mut World, host: HostId, id: usize) -> ProcessId {
+/// Three hosts for members, and one with a driver for the clients.
+pub(crate) fn add_hosts(world: &mut World) -> [HostId; 4] {
+    let hosts =
+        [1, 2, 3, 4].map(|it| world.add_host(&format!("h{it}"), &[IpAddr::from([10, 0, 0, it])]));
+    let (mut config, now) = (driver::Config::default(), world.now(hosts[3]));
+    (config.directory.path, config.encryption.mode) = (DRIVER.into(), Some(Encryption::Off));
+    world.spawn(hosts[3], |ports| {
+        vec![Box::new(driver::launch(config, ports, now).unwrap().together())]
+    });
+    hosts
+}
+
+pub(crate) fn start_member<S: ClusteredService + Default + 'static>(
+    world: &mut World,
+    host: HostId,
+    id: usize,
+) -> ProcessId {
     let hosts = (1..=3).map(|it| format!("10.0.0.{it}")).collect();
     let mut settings =
         Settings::new("/node", id as i32, Members::Hosts { hosts, base_port: 9_000 });
@@ -80,7 +97,7 @@ fn start_member(world: &mut World, host: HostId, id: usize) -> ProcessId {
     config.driver.encryption.mode = Some(Encryption::Off);
     config.cluster.set("aeron.cluster.clock", "ns").unwrap();
     config.services[0].set("coracle.feed.multicast", GROUP).unwrap();
-    let services = vec![Box::<Typed<Exchange>>::default() as _];
+    let services = vec![Box::<S>::default() as _];
     let launch = |ports: &Ports| node::launch(config, services, Box::new(AcceptAll), ports, now);
     // Lets the node outlast a long pause, as on a real host.
     let clock = Arc::new(ActiveClock::new(Nanos::from_millis(100), now));
@@ -94,14 +111,9 @@ impl Market {
     /// Each trader has the timeout with its index, if any.
     fn new(seed: u64, timeouts: &[Option<Duration>]) -> Self {
         let mut world = World::new(seed);
-        let hosts = [1, 2, 3, 4]
-            .map(|it| world.add_host(&format!("h{it}"), &[IpAddr::from([10, 0, 0, it])]));
-        let members = [0, 1, 2].map(|id| start_member(&mut world, hosts[id], id));
-        let (mut config, now) = (driver::Config::default(), world.now(hosts[3]));
-        (config.directory.path, config.encryption.mode) = (DRIVER.into(), Some(Encryption::Off));
-        world.spawn(hosts[3], |ports| {
-            vec![Box::new(driver::launch(config, ports, now).unwrap().together())]
-        });
+        let hosts = add_hosts(&mut world);
+        let members =
+            [0, 1, 2].map(|id| start_member::<Typed<Exchange>>(&mut world, hosts[id], id));
         world.run_for(Nanos::from_secs(5));
         let options = ConnectOptions::new().connect_timeout(Duration::MAX).term_length(1 << 20);
         let traders = timeouts
@@ -220,7 +232,7 @@ impl Market {
         members.iter().for_each(|it| self.world.kill(self.members[*it]));
         self.run_for(down_ms);
         for &id in members {
-            self.members[id] = start_member(&mut self.world, self.hosts[id], id);
+            self.members[id] = start_member::<Typed<Exchange>>(&mut self.world, self.hosts[id], id);
         }
     }
 
@@ -296,7 +308,7 @@ impl Process {
     }
 }
 
-fn seeds() -> std::ops::RangeInclusive<u64> {
+pub(crate) fn seeds() -> std::ops::RangeInclusive<u64> {
     1..=std::env::var("CORACLE_SEEDS").map_or(2, |it| it.parse().unwrap())
 }
 

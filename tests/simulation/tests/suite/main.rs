@@ -5,6 +5,7 @@ mod cluster_client;
 mod exchange;
 mod flips;
 mod images;
+mod imports;
 mod log_archive;
 mod releases;
 mod scenarios;

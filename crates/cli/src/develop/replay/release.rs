@@ -12,7 +12,9 @@ pub(super) fn run(source: &Source, build: Build) -> Result<(), Failure> {
     let builds = [build];
     let mut pass = Pass::begin(source, &builds)?;
     let start = pass.rules()?;
-    if start.is_converted {
+    if start.is_converted && start.in_force == 0 {
+        return output::print(format_args!("it imports the snapshot at {}\n", pass.position()));
+    } else if start.is_converted {
         let (position, rules) = (pass.position(), start.in_force);
         let text = format!("converts the snapshot at {position} to rules {rules}");
         output::print(format_args!("a release with a pause {text}\n"))?;

@@ -38,6 +38,7 @@ const fn vote(member_id: i32, build: i64, marker: Position, hash: i64) -> StateV
         waited_s: 0,
         holds_format: false,
         older_copy_age_s: -1,
+        has_imported: false,
     }
 }
 
@@ -219,6 +220,14 @@ fn only_a_new_typed_cluster_begins_with_the_newest_format_unheard() {
     };
     assert!(matches!(entries(true, true)[..], [Entry::Format, Entry::Marker(it)] if it.holds));
     assert_eq!((entries(false, true).len(), entries(true, false).len()), (0, 0));
+}
+
+#[test]
+fn an_import_begins_with_the_newest_format_and_asks_for_no_purges() {
+    let mut leader = Leader::with(StateVote { format: 0, has_imported: true, ..upgraded(0) });
+    assert!(leader.recorder.lacks_first_marker());
+    let [Entry::Format, Entry::Marker(marker)] = leader.drain(Intent::Serve)[..] else { panic!() };
+    assert_eq!((marker.format, marker.holds, marker.keep_snapshots), (9, true, 0));
 }
 
 #[test]

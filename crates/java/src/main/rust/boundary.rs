@@ -105,3 +105,11 @@ pub(crate) fn region<T>(
     SCRATCH.set(scratch);
     result
 }
+
+/// For the tests, because no known input makes the library panic.
+#[cfg(debug_assertions)]
+#[allow(unsafe_code)] // The linker needs the name that JNI prescribes.
+#[unsafe(export_name = "Java_coracle_client_Agent_panic")]
+extern "system" fn panic_on_request<'a>(env: EnvUnowned<'a>, _: jni::objects::JClass<'a>) {
+    run::<()>(env, |_| panic!("a test has asked for this"));
+}

@@ -40,6 +40,10 @@ natives! {
         Ok(env.byte_array_from_slice(place.to_string().as_bytes())?)
     }
 
+    fn filledCount(_env, subscription: i64) -> i64 {
+        Ok(lock(&*SUBSCRIPTIONS.get(subscription)?).filled_count().cast_signed())
+    }
+
     fn unsubscribe(_env, subscription: i64) -> () {
         SUBSCRIPTIONS.remove(subscription);
         Ok(())

@@ -104,6 +104,8 @@ final class Native {
 
     static native byte[] place(long subscription);
 
+    static native long filledCount(long subscription);
+
     static native void unsubscribe(long subscription);
 
     static native long beginCopy(byte[] tables);

@@ -46,6 +46,11 @@ public final class Subscription implements AutoCloseable {
         return batch.cursor();
     }
 
+    /** For the thread that polls: how many events multicast has missed, and the feed has filled. */
+    public long filledCount() {
+        return Native.filledCount(handle);
+    }
+
     @Override
     public void close() {
         Native.unsubscribe(handle);
