@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use cluster::recording_log::RecordingLog;
+
 /// A running node. Dropping this kills the process and removes its files.
 pub(crate) struct Node {
     child: Child,
@@ -96,6 +98,23 @@ impl Node {
         }
         panic!("the client failed 10 times");
     }
+}
+
+/// Makes a member's directory as if it had taken only `count` snapshots. Returns how many it had.
+pub(crate) fn keep_first_snapshots(directory: &Path, count: usize) -> usize {
+    let (files, cluster) = (os::ports(None).unwrap().files, directory.join("cluster"));
+    let (mut log, _) = RecordingLog::open(&files, &cluster, true).unwrap();
+    let mut snapshots = log.snapshots();
+    snapshots.sort_by_key(|it| it.position);
+    // Each snapshot has a recording of the service, and one of the consensus module.
+    for snapshot in &snapshots[2 * count..] {
+        assert!(log.invalidate(snapshot.recording_id).unwrap());
+    }
+    log.settle().unwrap();
+    if count == 0 && cluster.join("feed-0").exists() {
+        std::fs::remove_dir_all(cluster.join("feed-0")).unwrap();
+    }
+    snapshots.len() / 2
 }
 
 pub(crate) fn copy(from: &Path, to: &Path) {

@@ -4,8 +4,6 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use cluster::recording_log::RecordingLog;
-
 use crate::node::{self, Node};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_earlier-meter");
@@ -18,19 +16,7 @@ const ROUNDED: &str = "0.9452706955539223";
 fn start(port: u16, snapshot_count: usize) -> Node {
     let prepare = |directory: &Path| {
         node::copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("data/typed/node"), directory);
-        let (files, cluster) = (os::ports(None).unwrap().files, directory.join("cluster"));
-        let (mut log, _) = RecordingLog::open(&files, &cluster, true).unwrap();
-        let mut snapshots = log.snapshots();
-        snapshots.sort_by_key(|it| it.position);
-        // Each snapshot has a recording of the service, and one of the consensus module.
-        assert_eq!(snapshots.len(), 6);
-        for snapshot in &snapshots[2 * snapshot_count..] {
-            assert!(log.invalidate(snapshot.recording_id).unwrap());
-        }
-        log.settle().unwrap();
-        if snapshot_count == 0 {
-            std::fs::remove_dir_all(cluster.join("feed-0")).unwrap();
-        }
+        assert_eq!(node::keep_first_snapshots(directory, snapshot_count), 3);
     };
     // The stored events must not expire.
     Node::start_prepared(PROGRAM, node::free_ports(port), (0, 1), "feed_age = \"0\"\n", prepare)
