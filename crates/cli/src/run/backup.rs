@@ -206,10 +206,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     earlier::finish_move(&copy)?;
     let run = |damage: &[_], mut uploads: Option<s3::Uploads>| loop {
         let (options, has_uploads) = ((config.clone(), backup.clone()), uploads.is_some());
+        let is_new = !copy.archive.exists();
         match run_agent(arguments, options, (damage, uploads), &stop) {
             // A repair names recordings of the present copy.
             Err(cause) if damage.is_empty() && cause.downcast_ref() == Some(&Halt::Overtaken) => {
-                earlier::move_aside(&copy)?;
+                earlier::move_aside(&copy, is_new)?;
                 uploads = if has_uploads { connect()? } else { None };
             }
             result => return result,

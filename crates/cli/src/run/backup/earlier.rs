@@ -5,7 +5,7 @@
 //! the move, which the next start finishes after a crash.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io, thread};
 
@@ -28,14 +28,21 @@ const INHERITED: [&str; 3] = [KEEP_FILE_NAME, MEMBERS_FILE_NAME, "revoked-keys.t
 const EXPIRY_INTERVAL: Nanos = Nanos::from_secs(3_600);
 
 /// Call this after the backup has ended. Returns its error again if the copy cannot be moved.
-pub(super) fn move_aside(copy: &Directories) -> Result<(), Failure> {
+/// `is_new` says that this backup has begun without an archive.
+pub(super) fn move_aside(copy: &Directories, is_new: bool) -> Result<(), Failure> {
     let folder = copy.cluster.with_file_name(MOVING_NAME);
     // No start could finish a move to another file system.
     if !is_movable(copy, &copy.cluster.with_file_name(".")).unwrap_or(false) {
         return Err(runtime::Halt::Overtaken.into());
     }
+    // A purge may overtake a new copy before that has any point to restore.
+    let recording_log = copy.cluster.join(cluster::recording_log::FILE_NAME);
+    let has_no_point = is_new && recording_log.metadata().is_ok_and(|it| it.len() == 0);
     create_durable_directory(&OsFiles, &folder)?;
-    finish_move(copy)
+    match has_no_point {
+        true => Ok(fs::remove_dir_all(move_into(copy, &folder)?)?),
+        false => finish_move(copy),
+    }
 }
 
 fn is_movable(copy: &Directories, parent: &Path) -> io::Result<bool> {
@@ -52,15 +59,20 @@ pub(super) fn finish_move(copy: &Directories) -> Result<(), Failure> {
     if !folder.exists() {
         return Ok(());
     }
-    let target = folder.with_file_name(format!("{PREFIX}{}", clock::now().epoch_millis()));
-    let failed = |error| format!("cannot move the copy into {}: {error}", folder.display());
-    move_files(copy, &folder, &target).map_err(failed)?;
+    let target = move_into(copy, &folder)?;
     output::report(format_args!(
         "warning: all members have deleted the log that follows the copy. A new copy begins at a \
          snapshot, and {} has the earlier points",
         target.display()
     ));
     Ok(())
+}
+
+/// Returns the final name of the folder.
+fn move_into(copy: &Directories, folder: &Path) -> Result<PathBuf, String> {
+    let target = folder.with_file_name(format!("{PREFIX}{}", clock::now().epoch_millis()));
+    let failed = |error| format!("cannot move the copy into {}: {error}", folder.display());
+    move_files(copy, folder, &target).map(|()| target).map_err(failed)
 }
 
 fn move_files(copy: &Directories, folder: &Path, target: &Path) -> io::Result<()> {
@@ -116,4 +128,23 @@ pub(super) fn expire_in_background(copy: Directories) -> io::Result<()> {
         os::thread::sleep(EXPIRY_INTERVAL);
     };
     thread::Builder::new().name("expiry".to_string()).spawn(run).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_copy_without_any_point_leaves_no_folder() {
+        for (is_new, entries, folders) in [(true, "", 0), (true, "a term", 1), (false, "", 1)] {
+            let home = tempfile::tempdir().unwrap();
+            let copy = Directories::within(home.path());
+            [&copy.cluster, &copy.archive].iter().for_each(|it| fs::create_dir(it).unwrap());
+            fs::write(copy.cluster.join(cluster::recording_log::FILE_NAME), entries).unwrap();
+            fs::write(copy.cluster.join(KEEP_FILE_NAME), "7d").unwrap();
+            move_aside(&copy, is_new).unwrap();
+            assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1 + folders);
+            assert!(copy.cluster.join(KEEP_FILE_NAME).exists() && !copy.archive.exists());
+        }
+    }
 }
