@@ -384,6 +384,8 @@ fn a_trader_that_closes_loses_its_orders_at_once() {
     market.is_trading = false;
     market.processes[0].client.connection().abort();
     assert!(market.time_to_cancel(order) < 100);
+    market.run_for(1_000);
+    assert!(market.processes[0].has_ended);
     assert_eq!(market.settle(), 0);
 }
 
