@@ -19,21 +19,29 @@ pub(super) struct Imported {
 
 impl Runner {
     /// The oldest version that can import does so, because the log may go on under its rules.
+    fn begin_import(&mut self) -> Option<&mut Imported> {
+        if self.imported.is_none() {
+            let version = self.versions.iter().position(|it| it.declared.imports)?;
+            self.service = (self.versions[version].new)();
+            self.imported = Some(Imported { version, record_count: 0 });
+        }
+        self.imported.as_mut()
+    }
+
+    /// A typed snapshot has at least a head, so one without any record is of another service.
+    pub(super) fn import_empty_snapshot(&mut self, cluster: &Cluster<'_>) {
+        if self.restored.is_none() && cluster.position().0 > 0 {
+            self.begin_import();
+        }
+    }
+
     pub(super) fn import(&mut self, record: &[u8]) -> Result<(), String> {
-        let imported = match &mut self.imported {
-            Some(imported) => imported,
-            none => {
-                let version = self.versions.iter().position(|it| it.declared.imports);
-                let version = version.ok_or_else(|| {
-                    format!(
-                        "the snapshot is not of a typed service, or is of a later Coracle: to \
-                         take the place of another service, set Service::IMPORT ({MANUAL})"
-                    )
-                })?;
-                self.service = (self.versions[version].new)();
-                none.insert(Imported { version, record_count: 0 })
-            }
-        };
+        let imported = self.begin_import().ok_or_else(|| {
+            format!(
+                "the snapshot is not of a typed service, or is of a later Coracle: to take the \
+                 place of another service, set Service::IMPORT ({MANUAL})"
+            )
+        })?;
         imported.record_count += 1;
         let (number, length) = (imported.record_count, record.len());
         let result = self.while_spilling(None, |this| {

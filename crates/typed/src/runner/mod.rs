@@ -323,6 +323,7 @@ impl Runner {
     }
 
     fn on_start(&mut self, cluster: &mut Cluster<'_>) {
+        self.import_empty_snapshot(cluster);
         let result = self.open_maps().and_then(|()| self.check_pause());
         match result.and_then(|()| self.check_receivers()) {
             Ok(()) => self.service.rebuild(),

@@ -91,6 +91,17 @@ fn a_later_program_imports_with_the_version_that_the_log_goes_on_with() {
 }
 
 #[test]
+fn a_snapshot_without_records_is_imported_and_a_new_cluster_is_not() {
+    let mut cluster = imported::<Locks>(&[]);
+    assert!(cluster.service.as_managed().unwrap().has_imported());
+    signal(&mut cluster, Signal::Format(FORMAT));
+    assert_eq!((cluster.service.as_managed().unwrap().rules(), cluster.failure), (1, None));
+
+    let mut new = TestCluster::new(Typed::<Locks>::default());
+    assert!(!new.service.as_managed().unwrap().has_imported());
+}
+
+#[test]
 fn no_state_is_left_behind_in_silence() {
     let cause = |cluster: TestCluster<Typed<Locks>>| cluster.failure.unwrap();
     let refused = cause(imported(&[b"\x01\x08", b"\x01"]));
