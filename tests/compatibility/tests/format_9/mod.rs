@@ -17,6 +17,9 @@ fn check(port: u16, snapshot_count: usize) {
     // The stored events must not expire.
     let options = "time_unit = \"ns\"\nfeed_age = \"0\"\n";
     let node = Node::start_prepared(PROGRAM, node::free_ports(port), (0, 1), options, prepare);
+    // No fingerprint covers the last commands, and their receipt counted only until the host booted
+    // again. So any other build needs an operator, and the lines below are what compares it.
+    node.confirm();
     let run = |words: &str| {
         let mut client = Command::new(PROGRAM);
         let output = client.args(["client", &node.endpoints()]).args(words.split(' ')).output();

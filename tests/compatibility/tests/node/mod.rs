@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use cluster::control::Request;
 use cluster::recording_log::RecordingLog;
+use coracle::runtime::Nanos;
+use host::cluster_control::{self, ClusterControl};
 
 /// A running node. Dropping this kills the process and removes its files.
 pub(crate) struct Node {
@@ -80,6 +83,21 @@ impl Node {
     pub(crate) fn endpoints(&self) -> String {
         let endpoint = |member| format!("{member}=127.0.0.1:{}", self.port + 100 * member + 2);
         (0..self.member_count).map(endpoint).collect::<Vec<_>>().join(",")
+    }
+
+    /// Does what `coracle confirm` does, as soon as the member waits for that.
+    pub(crate) fn confirm(&self) {
+        let ask = || {
+            let control = ClusterControl::open(&self.home.join("aeron"), 0)?;
+            cluster_control::judge(&control, Request::Confirm, Nanos::from_secs(60))
+        };
+        for _ in 0..600 {
+            if matches!(ask(), Ok(Ok(_))) {
+                return;
+            }
+            std::thread::sleep(std::time::Duration::from_millis(100));
+        }
+        panic!("the member does not wait for a confirmation: {:?}", ask());
     }
 
     /// Sends messages with the earlier client program; returns the answers that it prints.
