@@ -20,9 +20,9 @@ use wire::position::is_term_length;
 use super::counters::Counters;
 use super::status::Follower;
 
-/// How many bytes at the end of an image are searched. A `CommitPosition` takes 64 bytes, or 96
-/// if the sender authenticates its messages with the cluster's secret.
-const TAIL_LENGTH: u64 = 1024;
+/// How many bytes at the end of a term are searched. While clients send queries, hundreds of other
+/// messages lie between two reports.
+const TAIL_LENGTH: u64 = 64 << 10;
 /// Members beyond this number are ignored. The limit is needed because their ids come from the
 /// network.
 const PEER_COUNT_MAX: usize = 64;
@@ -32,10 +32,17 @@ const PEER_COUNT_MAX: usize = 64;
 pub(super) struct Peers {
     /// Id of the module's driver client.
     client_id: i64,
-    /// The position up to which each image was read. The key is the image's correlation id.
-    read_positions: BTreeMap<i64, i64>,
-    /// The newest report of each member by its id, and when it was read.
+    /// The key is the image's correlation id.
+    images: BTreeMap<i64, Image>,
+    /// The newest report of each member by its id, and when any new message of it was last seen.
     reports: BTreeMap<i32, (PositionReport, Nanos)>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Image {
+    read_position: i64,
+    /// The member that its reports have named.
+    sender: Option<i32>,
 }
 
 /// A message in which a member reports a position.
@@ -56,21 +63,24 @@ impl Peers {
             *self = Self { client_id, ..Self::default() };
         }
         let positions = consensus_images(counters, client_id);
-        for (&image, &position) in &positions {
-            if self.read_positions.get(&image) == Some(&position) {
-                continue;
-            }
-            let path = driver.join("images").join(format!("{image}.logbuffer"));
-            let tail = read_tail(&path, position);
-            let Some(report) = tail.and_then(|(offset, bytes)| newest_report(offset, &bytes))
-            else {
-                continue;
-            };
-            if self.reports.len() < PEER_COUNT_MAX || self.reports.contains_key(&report.member_id) {
-                self.reports.insert(report.member_id, (report, now.mono));
-            }
+        self.images.retain(|id, _| positions.contains_key(id));
+        for (id, position) in positions {
+            self.read(id, &driver.join("images").join(format!("{id}.logbuffer")), position, now);
         }
-        self.read_positions = positions;
+    }
+
+    fn read(&mut self, image_id: i64, path: &Path, position: i64, now: Now) {
+        let image = self.images.entry(image_id).or_default();
+        if std::mem::replace(&mut image.read_position, position) == position {
+            return;
+        }
+        let known = image.sender.and_then(|id| self.reports.get(&id)).map(|it| it.0);
+        // A member whose report lies further back has still sent something.
+        let Some(report) = report_before(path, position).or(known) else { return };
+        image.sender = Some(report.member_id);
+        if self.reports.len() < PEER_COUNT_MAX || self.reports.contains_key(&report.member_id) {
+            self.reports.insert(report.member_id, (report, now.mono));
+        }
     }
 
     /// Forgets the reports of the nodes that are no members.
@@ -116,6 +126,15 @@ fn consensus_images(counters: &Counters, client_id: i64) -> BTreeMap<i64, i64> {
         .filter(|record| record.owner_id == client_id && images.contains(&record.reference_id))
         .map(|record| (record.reference_id, record.value))
         .collect()
+}
+
+/// The last report in the file of a log buffer. A new term may have none yet.
+fn report_before(path: &Path, position: i64) -> Option<PositionReport> {
+    let (offset, bytes) = read_tail(path, position)?;
+    newest_report(offset, &bytes).or_else(|| {
+        let (offset, bytes) = read_tail(path, position - bytes.len() as i64)?;
+        newest_report(offset, &bytes)
+    })
 }
 
 /// Reads up to [`TAIL_LENGTH`] bytes before `position` from the file of a log buffer, within one
@@ -203,12 +222,36 @@ mod tests {
     }
 
     fn reported_position(name: &str, bytes: &[u8], position: i64) -> Option<i64> {
+        with_file(name, bytes, |path| report_before(path, position)).map(|it| it.log_position)
+    }
+
+    fn with_file<T>(name: &str, bytes: &[u8], read: impl FnOnce(&Path) -> T) -> T {
         let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
         std::fs::write(&path, bytes).unwrap();
-        let tail = read_tail(&path, position);
+        let result = read(&path);
         std::fs::remove_file(&path).unwrap();
-        let (offset, bytes) = tail?;
-        newest_report(offset, &bytes).map(|report| report.log_position)
+        result
+    }
+
+    #[test]
+    fn a_report_is_found_behind_many_other_messages_and_in_the_previous_term() {
+        for position in [TERM_LENGTH, TERM_LENGTH + 4096] {
+            let newest = reported_position("peers-behind", &log_buffer(&[8192]), position as i64);
+            assert_eq!(newest, Some(8192));
+        }
+    }
+
+    #[test]
+    fn a_member_is_silent_only_while_no_message_of_any_kind_arrives() {
+        let (mut peers, far) = (Peers::default(), 2 * TERM_LENGTH as i64 + 4096);
+        let followers = with_file("peers-silent", &log_buffer(&[64]), |path| {
+            [(0, 128), (4, far), (9, far)].map(|(seconds, position)| {
+                let now = Now { mono: Nanos::from_secs(seconds), ..Now::default() };
+                peers.read(1, path, position, now);
+                peers.followers(64, now).pop().map(|it| (it.log_position, it.silence_ms))
+            })
+        });
+        assert_eq!(followers, [Some((64, 0)), Some((64, 0)), Some((64, 5000))]);
     }
 
     #[test]
@@ -247,9 +290,10 @@ mod tests {
     #[test]
     fn invalid_files_and_positions_give_no_report() {
         let bytes = log_buffer(&[0]);
-        for position in [i64::MIN, -1, 0, 33, 4096, i64::MAX] {
+        for position in [i64::MIN, -1, 0, 33] {
             assert_eq!(reported_position("peers-invalid", &bytes, position), None);
         }
+        assert_eq!(reported_position("peers-invalid", &log_buffer(&[]), i64::MAX), None);
         for length in [0, 100, METADATA_LENGTH, bytes.len() - 4] {
             assert_eq!(reported_position("peers-invalid", &bytes[..length], 64), None);
         }
