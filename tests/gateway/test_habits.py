@@ -11,7 +11,7 @@ import httpx
 import pytest
 import trustme
 from httpx_sse import connect_sse
-from lab import MEMBERS, UPGRADE, Lab, http, metric, raw, run, until
+from lab import MEMBERS, PORTS, UPGRADE, Lab, http, metric, raw, run, until
 from test_calls import ORDER, bearer, write_tokens
 from test_feed import pay
 from websockets.sync.client import connect
@@ -34,6 +34,13 @@ def test_a_refusal_names_the_field_what_was_expected_and_the_position(lab: Lab) 
         assert str(peer.recv(10)).startswith(f'1 400\n{{"detail":"{cause}')
     packed, coding = gzip.compress(body.encode()), {"content-encoding": "gzip"}
     assert http.post(f"{url}/request", content=packed, headers=coding).status_code == 415
+
+
+def test_a_gateway_receives_at_the_one_port_that_a_firewall_allows(lab: Lab) -> None:
+    lab.cluster("coracle node")
+    url = lab.gateway("--option", f"local_address=127.0.0.1:{next(PORTS)}")
+    assert http.post(f"{url}/request", content="hi").text == "hi"
+    assert "cannot bind" not in lab.log("gateway")
 
 
 def test_half_closed_clients_checks_of_health_and_wrong_sockets(lab: Lab) -> None:

@@ -50,7 +50,7 @@ pub use driver::config::Encryption;
 pub use error::{ConnectionError, ConnectionStatus, LateAnswer};
 pub use inbox::Received;
 pub use keys::{with_key, with_key_async};
-pub use options::{ConnectOptions, DriverChoice, check_options, timeout_ms};
+pub use options::{ConnectOptions, DriverChoice, check_options, has_fixed_port, timeout_ms};
 pub use query::{PendingQuery, query_timeout_error};
 pub use stepping::{Stepper, block_on_call};
 pub use subscription::{FeedSubscription, SubscribeOptions};

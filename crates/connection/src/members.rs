@@ -75,7 +75,7 @@ fn parse_member(entry: &str, index: u16, base_port: u16) -> Result<Member, &'sta
 const EXPECTED_PORT: &str = "expected a port from 1 to 65535";
 
 /// Splits `host`, `host:port`, `IPv6`, `[IPv6]` or `[IPv6]:port`.
-fn split_address(address: &str) -> Result<(&str, Option<u16>), &'static str> {
+pub(crate) fn split_address(address: &str) -> Result<(&str, Option<u16>), &'static str> {
     // An IPv6 address may end with the name of an interface, as in fe80::1%eth0.
     let is_ipv6 = |host: &str| host.split('%').next().unwrap_or(host).parse::<Ipv6Addr>().is_ok();
     let (host, port) = match address.rsplit_once(':') {

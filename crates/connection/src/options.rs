@@ -311,6 +311,13 @@ pub fn check_options(options: &ConnectOptions, members: &str) -> Result<(), Conn
     super::members::parse(members, options.base_port).and_then(|_| options.check())
 }
 
+/// Whether these options name a local port, which only one connection can have.
+#[must_use]
+pub fn has_fixed_port(options: &ConnectOptions) -> bool {
+    let address = options.local_address.as_deref().map(super::members::split_address);
+    matches!(address, Some(Ok((_, Some(1..)))))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -108,6 +108,9 @@ impl Gateway {
         let fail = |cause| io::Error::other(format!("gateway: {cause}"));
         connection::check_options(&connect, members).map_err(|error| fail(error.to_string()))?;
         check(&options).map_err(fail)?;
+        if connection::has_fixed_port(&connect) {
+            options.threads = 1;
+        }
         let files = access::read_files(&options, &access::Files::default()).map_err(fail)?;
         let access = Access::new(&files, &options).map_err(fail)?;
         let users = Users::new(&options).map_err(fail)?;
