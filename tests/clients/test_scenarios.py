@@ -1,6 +1,7 @@
 """The same scenarios for the client of each language."""
 
 import json
+import os
 import shutil
 import signal
 from collections.abc import Callable
@@ -18,6 +19,13 @@ FILES = 'aeron_directory = "aeron-{id}"\n'
 def send_signal(lab: Lab, names: str, number: int) -> None:
     for name in names:
         lab.processes[name].send_signal(number)
+
+
+def pause(lab: Lab, names: str) -> None:
+    """On a busy machine, the threads of a process go on for a moment after the signal."""
+    send_signal(lab, names, signal.SIGSTOP)
+    flags = os.WSTOPPED | os.WNOHANG | os.WNOWAIT
+    until(lambda: all(os.waitid(os.P_PID, lab.processes[it].pid, flags) for it in names))
 
 
 def test_each_feature_works_with_keys_and_an_expired_key_counts_as_new(
@@ -87,7 +95,7 @@ def test_a_lost_answer_comes_from_the_next_leader_and_again_for_its_key(
     leader = lab.leader()
     followers = "012".replace(leader, "")
     assert [agent.connect("timeout=2s"), agent("add first 1")] == ["ok", "1"]
-    send_signal(lab, followers, signal.SIGSTOP)
+    pause(lab, followers)
     assert agent("add second 2") == "AnswerTimeout"
     lab.kill(leader)
     send_signal(lab, followers, signal.SIGCONT)
@@ -138,5 +146,5 @@ def test_a_slow_consumer_delays_nobody_and_loses_nothing(
 def test_closing_ends_the_calls_that_wait(lab: Lab, agent: Agent) -> None:
     lab.cluster("tally", FILES)
     assert [agent.connect("recipient=1"), agent("subscribe newest")] == ["ok", "ok"]
-    send_signal(lab, "012", signal.SIGSTOP)
+    pause(lab, "012")
     assert agent("abort-calls") == "Closed Closed Closed Closed"
