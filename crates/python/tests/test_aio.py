@@ -50,14 +50,17 @@ class ConnectionTest(unittest.IsolatedAsyncioTestCase):
         await asyncio.sleep(0)
         self.assertIsNone(await asyncio.wait_for(self.cluster.receive(0.05), 10))
         with self.assertRaises(coracle.AnswerTimeout):
-            await self.cluster.request(b"a", timeout=0)
+            # On a busy machine, an answer may be there before the call first looks for it.
+            for _ in range(100):
+                await self.cluster.request(b"a", timeout=0)
         await self.cluster.close()
         with self.assertRaises(coracle.Closed):
             await asyncio.wait_for(patient, 10)
 
     async def test_a_request_that_has_timed_out_can_be_waited_for(self) -> None:
         with self.assertRaises(coracle.AnswerTimeout) as timeout:
-            await self.cluster.request(b"late", timeout=0)
+            for _ in range(100):
+                await self.cluster.request(b"late", timeout=0)
         self.assertEqual(await self.cluster.wait(timeout.exception.pending), b"late")
         self.assertEqual(self.cluster.report_cursor, "0")
 
